@@ -121,3 +121,15 @@ fn data_of_a_release_without_the_record_is_never_initialised_again() {
         assert!(!service.is_due() && rows.exists());
     });
 }
+
+#[test]
+fn a_release_that_lists_the_folders_in_another_order_finds_the_record() {
+    check(|service| {
+        let cache = service.data.with_file_name("cache");
+        fs::create_dir(&cache).unwrap();
+        service.record = StepRecord::of(vec![service.data.clone(), cache.clone()]);
+        service.begin_step();
+        service.record = StepRecord::of(vec![cache, service.data.clone()]).after_reboot();
+        assert!(service.is_due() && !service.result.exists());
+    });
+}

@@ -64,15 +64,16 @@ impl StepRecord {
         let is_of_this_run = record.run == self.run;
         // After a rollback, a release that does not know the record may have run the service on this data.
         let is_in_use = |folder: &PathBuf| has_changed_after(folder, record.deadline).unwrap_or(true);
-        let folders = Vec::from_iter(self.folders.iter().filter(|folder| folder.exists()));
+        let mut folders = Vec::from_iter(self.folders.iter().filter(|folder| folder.exists()));
         if !is_of_this_run && folders.iter().copied().any(is_in_use) {
             return self.forget();
         }
         if record.empty_folders != self.hash_of_folders() {
             return Ok(());
         }
-        // The first folder has the record, so it goes last.
-        for folder in folders.into_iter().rev() {
+        // The folder with the record goes last.
+        folders.sort_by_cached_key(|folder| has_record(folder));
+        for folder in folders {
             let aside = folder.with_added_extension(format!("unfinished-{}", unix_time().as_nanos()));
             fs::rename(folder, &aside)?;
             // Only within one run is it certain that nothing else has written there.
@@ -160,8 +161,10 @@ impl StepRecord {
 
     /// Returns `None` if the folder or the attribute is missing, or if a host cannot have such attributes.
     fn on_folder<T>(&self, call: impl FnOnce(&File) -> io::Result<T>) -> io::Result<Option<T>> {
-        let Some(first) = self.folders.first() else { return Ok(None) };
-        match datadir::open(first, false).and_then(|folder| call(&folder.into())) {
+        // Another release may have listed the folders in another order.
+        let holder = self.folders.iter().find(|folder| has_record(folder));
+        let Some(holder) = holder.or(self.folders.first()) else { return Ok(None) };
+        match datadir::open(holder, false).and_then(|folder| call(&folder.into())) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error)
                 if matches!(error.raw_os_error(), Some(libc::ENODATA | libc::ENOTSUP | libc::EPERM)) =>
@@ -171,6 +174,10 @@ impl StepRecord {
             done => done.map(Some),
         }
     }
+}
+
+fn has_record(folder: &Path) -> bool {
+    datadir::open(folder, false).is_ok_and(|folder| sys::attribute(folder.as_fd(), ATTRIBUTE).is_ok())
 }
 
 fn hash(path: &Path) -> u64 {
