@@ -251,12 +251,17 @@ fn rests(world: &World, members: &[&Node], node: &Node) -> Verdict {
         }
     }
     for &guardian in members {
-        let kept = guardian.holds_of(node);
         let is_holder = node.holders().any(|holder| holder.node_id == guardian.id);
-        // A snapshot brings deleted shares back, and a node sweeps only its present and last guardians.
-        let may_be_restored = !is_holder && world.suffers(guardian, Harm::Rewind);
+        // A guardian's snapshot brings deleted shares back. A restored node never deletes the shares of
+        // generations that its header does not know.
+        let is_left_by_restore = |generation: &u64| match generation.cmp(&node.generation()) {
+            std::cmp::Ordering::Less => world.suffers(guardian, Harm::Rewind),
+            std::cmp::Ordering::Equal => !is_holder && world.suffers(node, Harm::Rewind),
+            std::cmp::Ordering::Greater => [node, guardian].iter().any(|it| world.suffers(it, Harm::Rewind)),
+        };
+        let kept = guardian.generations_of(node).iter().filter(|it| !is_left_by_restore(it)).count();
         require!(
-            kept <= usize::from(is_holder) || may_be_restored,
+            kept <= usize::from(is_holder),
             "custody",
             [node, guardian],
             "{guardian} still holds old shares of {node}"

@@ -136,9 +136,15 @@ impl Node {
     /// The number of that node's shares that this one holds.
     /// Only shares that the owner has dealt: a lying peer may store anything under its identity.
     pub fn holds_of(&self, owner: &Self) -> usize {
+        self.generations_of(owner).len()
+    }
+
+    /// Lists the generation of each share that this guardian holds for the owner.
+    pub(super) fn generations_of(&self, owner: &Self) -> Vec<u64> {
         let seal = ShareSeal::new(&owner.private_key, owner.volume);
         let secrets = self.held.iter().flat_map(|held| held.secrets_of(&owner.identity));
-        secrets.filter(|(_, secret)| Envelope::decode_sealed(&secret.share, &seal).is_ok()).count()
+        let shares = secrets.filter_map(|(_, secret)| Envelope::decode_sealed(&secret.share, &seal).ok());
+        shares.map(|share| share.generation).collect()
     }
 
     pub fn mesh_keys(&self) -> BTreeSet<String> {

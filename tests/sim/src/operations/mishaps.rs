@@ -111,7 +111,6 @@ impl Operations {
         let moved = dice.several(self.operator.members(), count);
         let fault = self.world.ledger.inject(Harm::Other, &Vec::from_iter(moved.iter().map(Machine::index)));
         self.world.trace().step(format_args!("new addresses: {}", names(&moved)));
-        let mut words = format!("cluster reconnect --tunnel never {WAIT}");
         for machine in &moved {
             let [a, b, c] = NEW_NETWORK;
             let is_free = |address: &Ipv4Addr| {
@@ -119,15 +118,13 @@ impl Operations {
             };
             let address = (1..u8::MAX).map(|last| Ipv4Addr::new(a, b, c, last)).rfind(is_free)?;
             machine.host().set_address(address);
-            words += &format!(" {}={address}", node_id(machine)?);
         }
         self.outage(&moved, OUTAGE).await;
-        // The nodes find each other if one has kept its address, but the CLI needs that to be a gateway.
-        let is_known =
-            |it: &Machine| !self.is_worker(it) && !it.host().address().octets().starts_with(&NEW_NETWORK);
-        if !self.operator.members().iter().any(is_known) {
-            let direct = self.operator.members().into_iter().find(|it| self.operator.file_of(it).is_some());
-            self.reconnect(&Command { direct, ..Command::new(words) }, dice).await;
+        if self.has_gateway_at_old_address() {
+            let (this, mut dice) = (self.clone(), Dice::new(dice.seed()));
+            self.world.sim().spawn(async move { this.reconnect_when_cut_off(&mut dice).await });
+        } else {
+            self.reconnect(&moved, dice).await;
         }
         self.until_unlocked(&moved).await;
         self.world.ledger.heal(fault);
@@ -135,9 +132,29 @@ impl Operations {
         Some(())
     }
 
+    /// The nodes find each other if one has kept its address, but the CLI needs that to be a gateway.
+    fn has_gateway_at_old_address(&self) -> bool {
+        let has_moved = |it: &Machine| it.host().address().octets().starts_with(&NEW_NETWORK);
+        self.operator.members().iter().any(|it| !self.is_worker(it) && !has_moved(it))
+    }
+
+    /// docs/runbooks/node-unreachable.md: the last such gateway leaves before the CLI has learned a new address.
+    async fn reconnect_when_cut_off(&self, dice: &mut Dice) {
+        let is_due = || self.world.is_healed() && !self.has_gateway_at_old_address();
+        self.world.wait(Duration::MAX, LOOK_EVERY, is_due).await;
+        self.world.sim().sleep(2 * CALM).await;
+        if is_due() && self.operator.read("monitor report").await.is_err() {
+            self.reconnect(&self.operator.members(), dice).await;
+        }
+    }
+
     /// Repeats the command after each power cut that strikes before the nodes have recorded the addresses.
-    async fn reconnect(&self, command: &Command, dice: &mut Dice) {
+    async fn reconnect(&self, moved: &[Machine], dice: &mut Dice) {
         let members = self.operator.members();
+        let moves = moved.iter().filter_map(|it| Some(format!(" {}={}", node_id(it)?, it.host().address())));
+        let words = format!("cluster reconnect --tunnel never {WAIT}{}", String::from_iter(moves));
+        let direct = members.iter().find(|it| self.operator.file_of(it).is_some()).cloned();
+        let command = &Command { direct, ..Command::new(words) };
         let boots = || members.iter().map(|it| it.host().boots()).sum::<u64>();
         loop {
             let (before, was_healed) = (boots(), self.world.is_healed());
