@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 
+use orama_keyshare::K_MIN;
 use orama_keyshare::lifecycle::GENESIS_GUARDIANS;
-use orama_keyshare::{K_MIN, secret_name};
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::sites::COMMITTEE_SIZE;
@@ -177,14 +177,7 @@ fn has_exactly_the_members(world: &World, members: &[&Node], node: &Node) -> Ver
         // A node that leaves by itself deletes its shares only where it can.
         let is_expelled =
             world.removals(other).any(|(entry, is_forced)| is_forced && entry.outcome == Outcome::Accepted);
-        // A share that was never acknowledged is bound to no machine. Its split was never committed, and opens nothing.
-        let holds = |generation| {
-            let name = secret_name(other.volume, generation);
-            node.held.as_ref().is_some_and(|held| held.secret(&other.identity, &name).is_some())
-        };
-        let holders = || members.iter().filter(|it| it.holds_of(other) > 0).count();
-        let has_shares = node.holds_of(other) > 0
-            && ((1..=other.generation()).any(holds) || holders() >= usize::from(K_MIN));
+        let has_shares = keys::has_usable_share(world, node, other);
         require!(
             !is_expelled || !has_shares,
             "removed",

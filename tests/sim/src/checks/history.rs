@@ -255,7 +255,8 @@ pub fn check_removal(world: &World, entry: &Entry) -> Result<Option<&'static str
     for guardian in
         world.enrolled().filter(|it| it.live.is_unlocked && !it.live.is_isolated && !world.is_removed(it))
     {
-        let is_due = guardian.live.services.contains_key(GUARDIAN) && guardian.holds_of(node) > 0;
+        let is_due = guardian.live.services.contains_key(GUARDIAN)
+            && super::keys::has_usable_share(world, guardian, node);
         require!(
             !is_due,
             "removed",

@@ -2,7 +2,7 @@
 //! a tunnel to, or with a wallet while the header keeps the key sealed. A guardian that was lost or removed by force
 //! is not held against the product; then the manual promises only the recovery file.
 
-use orama_keyshare::{Envelope, Holder, ShareSeal, VolumeKey, combine, digest, secret_name};
+use orama_keyshare::{Envelope, Holder, K_MIN, ShareSeal, VolumeKey, combine, digest, secret_name};
 use orama_wallet::SecretKey;
 
 use super::world::{Disk, Node, World};
@@ -69,6 +69,14 @@ pub fn share<'a>(node: &Node, holder: &Holder, guardian: Option<&'a Node>) -> Re
     let secret = guardian.held.as_ref().and_then(|held| held.secret(&node.identity, &name));
     let bytes = secret.ok_or("has no share on its disk")?.share.as_slice();
     if digest(bytes) == holder.digest.0 { Ok(bytes) } else { Err("has another share") }
+}
+
+/// A share that was never acknowledged is bound to no machine, so a removal leaves it. Its split was never
+/// committed, and it counts only if enough guardians have one to rebuild the key.
+pub(super) fn has_usable_share(world: &World, guardian: &Node, owner: &Node) -> bool {
+    let holders = || world.enrolled().filter(|it| !world.is_removed(it) && it.holds_of(owner) > 0).count();
+    let is_usable = |generation: &u64| *generation <= owner.generation() || holders() >= usize::from(K_MIN);
+    guardian.generations_of(owner).iter().any(is_usable)
 }
 
 fn unsealed(node: &Node) -> impl Iterator<Item = VolumeKey> {
