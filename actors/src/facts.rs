@@ -4,6 +4,7 @@
 
 mod alarms;
 mod decided;
+mod intentions;
 mod machines;
 mod profiles;
 mod secrets;
@@ -44,6 +45,7 @@ struct Inner {
     operators: Mutex<Vec<Ipv4Addr>>,
     alarms: Mutex<alarms::Standing>,
     decided: decided::Decided,
+    intentions: intentions::Intentions,
     machines: watch::Sender<Machines>,
     profiles: watch::Sender<Profiles>,
     services: Mutex<BTreeMap<String, ServiceStatus>>,
@@ -146,6 +148,7 @@ impl Default for Facts {
             operators: Mutex::default(),
             alarms: Mutex::default(),
             decided: decided::Decided::default(),
+            intentions: intentions::Intentions::default(),
             machines: watch::Sender::default(),
             profiles: watch::Sender::default(),
             services: Mutex::default(),

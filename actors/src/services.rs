@@ -359,7 +359,8 @@ impl Handler<StopAll> for ServicesActor {
         let (order, links) = (self.order(), Arc::clone(&self.links));
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
         let stop = async move { stop::all(order, &links, &message.why, || starts.get() != before).await };
-        Box::pin(stop.into_actor(self))
+        let going_down = self.to.facts.going_down();
+        Box::pin(stop.into_actor(self).map(|(), _, _| drop(going_down)))
     }
 }
 

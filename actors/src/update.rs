@@ -388,7 +388,9 @@ impl UpdateActor {
     /// Not to be given up once it began.
     fn arm(&mut self, context: &mut Context<Self>) {
         let ready = self.open.as_mut().and_then(|open| open.ready.take());
+        let going_down = self.links.facts.going_down();
         let armed = async move {
+            let _going_down = going_down;
             let mut standby = ready.ok_or("the standby slot is not open")?;
             blocking(move || standby.install().map_err(|error| error.to_string())).await
         };

@@ -26,8 +26,12 @@ impl Handler<SetPeers> for CustodyActor {
     type Result = ResponseActFuture<Self, Result<u64, PeersProblem>>;
 
     fn handle(&mut self, SetPeers(list): SetPeers, _: &mut Self::Context) -> Self::Result {
-        let revision = list.revision;
-        let taken = self.take(async move |record: &Record| record.write_peers(list).await);
+        let (revision, facts) = (list.revision, self.links.facts.clone());
+        let taken = self.take(async move |record: &Record| {
+            let is_dismissed = record.is_dismissed_by(list.dismissals.clone()).await;
+            let is_dismissed = is_dismissed.map_err(PeersProblem::Record)?;
+            record.write_peers(list).await.inspect(|_| facts.set_dismissed(is_dismissed))
+        });
         Box::pin(taken.map(move |taken, actor, _| {
             taken?;
             actor.links.facts.set_listed();

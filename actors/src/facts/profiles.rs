@@ -142,7 +142,8 @@ impl Facts {
             profile.change = ProfileChange::Trying;
         }
         let is_healthy = self.services().get(service).is_some_and(|status| status.healthy);
-        Some(PeerState { profile, healthy: is_healthy && self.node().phase == Phase::Running })
+        let stays_up = self.node().phase == Phase::Running && !self.is_going_down();
+        Some(PeerState { profile, healthy: is_healthy && stays_up })
     }
 
     pub(crate) fn edit_turns(&self, edit: impl FnOnce(&mut BTreeMap<Trial, Turn>)) {

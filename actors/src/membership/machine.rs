@@ -56,6 +56,8 @@ pub(super) struct View {
     pub is_first: bool,
     /// This node knows no other machine, present or departed.
     pub is_alone: bool,
+    /// This node knows that it is leaving the cluster. It is never in its own `departed`.
+    pub is_leaving: bool,
     /// The other nodes that run the service.
     pub others: Vec<String>,
     pub workers: BTreeSet<String>,
@@ -226,7 +228,7 @@ pub(super) fn decide(duty: Duty, state: &State, view: &View, replies: &Replies) 
         Duty::Configure => step.configure(),
         Duty::Promote => step.promote(),
         Duty::RemoveDeparted => step.remove_all(&view.departed),
-        Duty::RemoveSelf => step.remove_all(&[(view.own.clone(), Departure::Leaving)].into()),
+        Duty::RemoveSelf => step.remove_self(),
     };
     let obstacle = match outcome {
         Ok(()) => None,

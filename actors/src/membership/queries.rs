@@ -60,12 +60,13 @@ impl CommonServices {
     }
 
     /// Removes this node from its groups before it erases itself. Nodes that departed earlier go first,
-    /// because their removal may need this node's vote. A group that does not agree in time has already
-    /// lost quorum.
+    /// because their removal may need this node's vote. After a time limit the node leaves anyway, as a group
+    /// without quorum would keep it for ever.
     pub async fn let_go_of_this_node(&self) {
         if self.facts.variables().is_none() {
             return;
         }
+        self.facts.set_leave_command();
         let each = self.running().map(async |client| {
             let service = client.service().to_owned();
             let mut group = Group::new(client, self, AGREE_LIMIT, Default::default());

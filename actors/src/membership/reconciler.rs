@@ -240,6 +240,7 @@ impl Group {
             runs_here,
             is_first: node.identity.is_some_and(|identity| identity.first == Some(true)),
             is_alone: node.members.is_empty() && node.departed.is_empty(),
+            is_leaving: facts.is_leaving(),
             others: self.client.others(),
             unassigned: nodes.filter(|node_id| !facts.runs_on(node_id, service)).cloned().collect(),
             departed: node.departed,

@@ -15,7 +15,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
-use orama_policy::{Common, Consequence, OtherNode, Policy};
+use orama_policy::{Common, Consequence, JoinAs, OtherNode, Policy};
 use orama_runtime::Task;
 use orama_sandbox::{Outcome, Preparation, Prepared, Running, Step, Watcher};
 
@@ -87,6 +87,9 @@ impl SandboxLauncher {
         if !policy.cluster.join.is_empty() && !seat.has_joined() {
             let told = || seat::told(policy, &self.facts, &self.volume_root);
             variables.joins = seat.joins(told).map_err(|error| chain(&error))?;
+            if self.facts.is_leaving() && !policy.cluster.replica.is_empty() {
+                variables.joins = variables.joins.map(|_| JoinAs::Replica);
+            }
         }
         // Who begins is marked as well: from then on nobody needs to be asked.
         let joins = Some(seat).filter(|seat| !policy.cluster.join.is_empty() && !seat.has_joined());

@@ -101,6 +101,7 @@ impl Handler<RollBack> for UpdateActor {
                 Ok(_) | Err(_) => RollbackRefused::NoTarget(error.0),
             }))
         });
+        let going_down = self.links.facts.going_down();
         let switched = verified.into_actor(self).then(|verified, actor, context| {
             let recorded = verified
                 .map_err(RollbackRefused::Write)
@@ -108,7 +109,7 @@ impl Handler<RollBack> for UpdateActor {
                 .and_then(|to| actor.change(|machine, from| machine.leave(from, &to), context).map(|()| to));
             let slots = Arc::clone(&actor.settings.slots);
             let switch = async move {
-                let to = recorded?;
+                let (to, _going_down) = (recorded?, going_down);
                 let switched = blocking(move || slots.roll_back().map_err(|error| error.0)).await;
                 switched.map(|()| to).map_err(RollbackRefused::Write)
             };

@@ -62,6 +62,21 @@ impl Record {
         .await
     }
 
+    /// Whether one of these is the owner's dismissal of this node.
+    pub(in crate::custody) async fn is_dismissed_by(
+        &self,
+        dismissals: Vec<Dismissal>,
+    ) -> Result<bool, RecordProblem> {
+        let own = self.look(move |state| {
+            let key = peers::own_key(state).ok()?.to_string();
+            dismissals.into_iter().find(|dismissal| dismissal.public_key == key)
+        });
+        match own.await? {
+            Some(dismissal) => self.may_leave(Some(dismissal.signature)).await,
+            None => Ok(false),
+        }
+    }
+
     /// Takes those whom the owner admitted and who are not known.
     pub(in crate::custody) async fn write_newcomers(&self, mut named: Vec<Peer>, from: Informant) -> Written {
         self.update(move |volume, Kept { state, listed_at, .. }, owner| {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use orama_policy::JoinAs;
-use orama_protocol::peers::VOTERS;
+use orama_protocol::peers::{LIST_INTERVAL, VOTERS};
 use orama_protocol::quorum::Quorum;
 
 use super::{Action, Halt, Peer, Step, obstacle};
@@ -15,6 +15,8 @@ use crate::facts::Departure;
 const RETRY_EVERY: Duration = Duration::from_secs(15);
 /// How many timeouts a node waits before it promotes itself again, if the others have since removed it.
 const PROMOTION_BACKOFF: u32 = 4;
+/// How long a node that the others have removed waits for a list of peers that says why.
+const DISMISSAL_ARRIVES: Duration = LIST_INTERVAL.saturating_add(RETRY_EVERY);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Progress {
@@ -22,6 +24,8 @@ pub(super) struct Progress {
     removal_failing_since: Option<Instant>,
     /// Since when the group has had fewer than [`VOTERS`] voters.
     vacant_since: Option<Instant>,
+    /// Since when this node has been out of the group without having left it.
+    removed_since: Option<Instant>,
     promotion: Promotion,
     promoted_at: Option<Instant>,
 }
@@ -55,7 +59,8 @@ impl Progress {
     }
 
     fn end_promotion(&mut self, review: Review) {
-        (self.vacant_since, self.promotion, self.review) = (None, Promotion::None, review);
+        (self.vacant_since, self.removed_since) = (None, None);
+        (self.promotion, self.review) = (Promotion::None, review);
     }
 }
 
@@ -94,6 +99,16 @@ impl Step<'_> {
 
     pub(super) fn remove_all(&mut self, departed: &BTreeMap<String, Departure>) -> Result<(), Halt> {
         self.try_removals(departed)?.map_or(Ok(()), |why| Err(obstacle(why)))
+    }
+
+    /// A join that is under way must end first. Otherwise it could make a voter of a node that is then erased.
+    pub(super) fn remove_self(&mut self) -> Result<(), Halt> {
+        let view = self.view;
+        let members = self.replies.members_at(&view.own)?.as_ref().map_err(obstacle)?;
+        if view.seat.is_joining && view.seat.may_be_member && !members.contains_key(&view.own) {
+            return Err(obstacle("this node is still joining"));
+        }
+        self.remove_all(&[(view.own.clone(), Departure::Leaving)].into())
     }
 
     /// Removes these nodes, unless no member would remain. Stops at the first failure, and returns its error.
@@ -183,10 +198,16 @@ impl Step<'_> {
         }
         let vacant_since = *progress.vacant_since.get_or_insert(view.now);
         // A departing node may not know yet that it is leaving, and the others remove it whenever it joins.
-        let was_removed_again = !view.is_due(progress.promoted_at, view.timeout * PROMOTION_BACKOFF)
+        let was_removed = progress.promotion == Promotion::None
             && !self.replies.members_at(&view.own)?.as_ref().map_err(obstacle)?.contains_key(&view.own);
+        progress.removed_since = was_removed.then(|| progress.removed_since.unwrap_or(view.now));
+        let may_return = |since| {
+            view.has_passed(since, DISMISSAL_ARRIVES)
+                && view.is_due(progress.promoted_at, view.timeout * PROMOTION_BACKOFF)
+        };
+        let may_join = !view.is_leaving && progress.removed_since.is_none_or(may_return);
         let ahead = staying.iter().filter(|other| **other < view.own && !voters.contains_key(*other));
-        if !was_removed_again && view.has_passed(vacant_since, ahead.map(|_| view.timeout).sum()) {
+        if may_join && view.has_passed(vacant_since, ahead.map(|_| view.timeout).sum()) {
             // Persist the intent to rejoin before leaving, or a crash would keep the node out for ever.
             self.actions.push(Action::MarkJoining(JoinAs::Voter));
             progress.promotion = Promotion::Marked { is_retry: progress.promotion != Promotion::None };
@@ -197,6 +218,10 @@ impl Step<'_> {
     pub(super) fn promote(&mut self) -> Result<(), Halt> {
         let (view, progress) = (self.view, &mut self.state.configuration);
         let Promotion::Marked { is_retry } = progress.promotion else { return Ok(()) };
+        if view.is_leaving {
+            progress.promotion = Promotion::Unconfirmed;
+            return Ok(());
+        }
         // A retry ignores a failure. If the first removal succeeded and only its reply was lost, the service
         // is out of the group and has no leader to ask.
         if let Err(why) = self.replies.remove(&view.own, &view.own)?

@@ -52,6 +52,7 @@ pub struct Node {
     pub has_data: bool,
     pub is_forked: bool,
     pub is_starting: bool,
+    pub knows_of_leave: bool,
     /// `marked` is the join mode stored on the volume, and `joins` the one that the process started with.
     marked: Option<JoinAs>,
     joins: Option<JoinAs>,
@@ -163,7 +164,7 @@ impl Cluster {
     }
 
     /// Joins the group. As in rqlite, an existing member remains a voter or non-voter when it joins again.
-    fn join(&mut self, own: &str) {
+    pub fn join(&mut self, own: &str) {
         if let Some(part) = self.nodes[own].joins.filter(|_| self.nodes[own].is_up && self.leader().is_some())
         {
             self.members.entry(own.into()).or_insert(part == JoinAs::Voter);
@@ -212,10 +213,11 @@ impl Cluster {
             runs_here: self.runs_here(own),
             is_first: own == id(1),
             is_alone: self.nodes.len() == 1,
+            is_leaving: node.knows_of_leave,
             others: self.others(own),
             workers: self.workers.clone(),
             unassigned: self.workers.clone(),
-            departed: self.departed.clone(),
+            departed: self.departed.clone().into_iter().filter(|(node_id, _)| node_id != own).collect(),
             recovery: self.recovery.clone(),
             rebuild: node.rebuild.clone(),
             record: Ok(node.record.clone()),

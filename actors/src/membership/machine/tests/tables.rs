@@ -92,6 +92,32 @@ fn a_node_that_the_others_remove_again_does_not_rejoin_at_once() {
 }
 
 #[test]
+fn a_leaving_node_that_the_others_have_removed_stays_out() {
+    let mut cluster = Cluster::of("V Vl");
+    assert_eq!(changes(&mut cluster, 1, 0), "remove 2");
+    assert_eq!(changes(&mut cluster, 2, 60), "", "its list of peers is still on the way");
+    cluster.node(&id(2)).knows_of_leave = true;
+    assert_eq!(changes(&mut cluster, 2, 9 * TIMEOUT.as_secs()), "");
+}
+
+#[test]
+fn a_leave_at_any_step_of_a_promotion_leaves_no_voter_behind() {
+    let (own, duties) = (id(2), [Duty::Configure, Duty::Promote]);
+    for done in 0..=duties.len() {
+        let mut cluster = Cluster::of("V Nl");
+        duties[..done].iter().for_each(|duty| cluster.perform(&own, *duty).unwrap());
+        cluster.node(&own).knows_of_leave = true;
+        if cluster.perform(&own, Duty::RemoveSelf).is_err() {
+            cluster.join(&own);
+            cluster.perform(&own, Duty::RemoveSelf).unwrap();
+        }
+        // The agent and the service run on until the node has stopped them.
+        changes(&mut cluster, 2, 60);
+        assert_eq!(cluster.voters(), [id(1)].into(), "after {done} duties");
+    }
+}
+
+#[test]
 fn only_the_first_node_bootstraps_and_only_if_all_others_have_nothing() {
     let cases = [
         ("J J J", 1, 0, "MarkBootstrap, Restart"),

@@ -1,0 +1,44 @@
+//! Whether this node is about to leave its cluster or to stop its services, before its phase shows that.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use super::Facts;
+
+#[derive(Default)]
+pub(super) struct Intentions {
+    is_dismissed: AtomicBool,
+    has_leave_command: AtomicBool,
+    going_down: Arc<()>,
+}
+
+/// While this exists, the node reports its services as unhealthy to peers that wait to begin a trial.
+#[must_use]
+pub(crate) struct GoingDown(#[expect(dead_code, reason = "only its references are counted")] Arc<()>);
+
+impl Facts {
+    /// A node that is leaving never becomes a voter, since its erasure could cost the group its quorum.
+    pub(crate) fn is_leaving(&self) -> bool {
+        let Intentions { is_dismissed, has_leave_command, .. } = &self.0.intentions;
+        is_dismissed.load(Ordering::SeqCst) || has_leave_command.load(Ordering::SeqCst)
+    }
+
+    /// Written by the custody actor: whether the last list of peers held the owner's dismissal of this node.
+    pub(crate) fn set_dismissed(&self, is_dismissed: bool) {
+        self.0.intentions.is_dismissed.store(is_dismissed, Ordering::SeqCst);
+    }
+
+    /// Written when the node begins to carry out a `leave` command.
+    pub(crate) fn set_leave_command(&self) {
+        self.0.intentions.has_leave_command.store(true, Ordering::SeqCst);
+    }
+
+    /// Held by an actor while it works on a command that ends with all services stopped.
+    pub(crate) fn going_down(&self) -> GoingDown {
+        GoingDown(Arc::clone(&self.0.intentions.going_down))
+    }
+
+    pub(super) fn is_going_down(&self) -> bool {
+        Arc::strong_count(&self.0.intentions.going_down) > 1
+    }
+}
