@@ -116,10 +116,10 @@ impl Machine {
             (Decision::Wait(why, pause), _) => {
                 vec![Action::Show(Turn::Waiting(why)), Action::Poll(pause, turn.stage)]
             }
-            (Decision::Advance(stage), _) => {
-                let announce = (stage == Stage::Announced).then_some(Action::Show(Turn::Trying));
-                announce.into_iter().chain([Action::Poll(Duration::ZERO, stage)]).collect()
+            (Decision::Advance(Stage::Announced), _) => {
+                vec![Action::Show(Turn::Trying), Action::Poll(turn.notice(survey), Stage::Announced)]
             }
+            (Decision::Advance(stage), _) => vec![Action::Poll(Duration::ZERO, stage)],
             (Decision::Stop(node), _) => vec![Action::End(Outcome::Stopped(node))],
             // The pause lets the gateway's reply reach the operator.
             (Decision::Begin, Kind::Network { .. }) => {

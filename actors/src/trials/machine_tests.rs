@@ -230,6 +230,26 @@ fn run(kind: Kind, others: &[Option<Peer>], observe: impl Fn(bool, u64) -> Event
 }
 
 #[test]
+fn a_voter_sees_a_reboot_that_the_gateway_granted_just_before_the_announcement() {
+    let kind = Kind::Network { old: UplinkConfig::default(), new: UplinkConfig::default(), is_retry: false };
+    // Returns the second at which the trial begins, if it does so within a minute.
+    let begins = |survey_at: &dyn Fn(u64) -> Survey| {
+        let (mut machine, mut actions) = Machine::start(Change { sequence: 7, kind: kind.clone() }, LIMIT);
+        let (start, mut elapsed) = (orama_runtime::now(), Duration::ZERO);
+        while let Some(Action::Poll(pause, _)) = actions.pop().filter(|_| elapsed < LIMIT) {
+            elapsed += pause;
+            actions = machine.step(Event::Polled(survey_at(elapsed.as_secs())), start + elapsed);
+        }
+        actions.contains(&Action::Begin).then_some(elapsed.as_secs())
+    };
+    for reboot in [1, 18] {
+        assert_eq!(begins(&|second| survey(1, &[idle(), idle().filter(|_| second < reboot)])), None);
+    }
+    assert_eq!(begins(&|_| survey(1, &[idle(), idle()])), Some(20));
+    assert_eq!(begins(&|_| Survey { groups: [].into(), ..survey(1, &[idle(), idle()]) }), Some(0));
+}
+
+#[test]
 fn a_network_stays_only_if_the_same_peers_answer_as_well_as_before() {
     let reverted = |why: &str| (Outcome::Reverted(why.into()), 2, 61);
     let usual = [1420, 1420, 0];

@@ -27,6 +27,9 @@ const UNREACHABLE_LIMITS: u32 = 3;
 const PEER_LIMITS: u32 = 30;
 /// Trial limits after which a network is tried at the cost of a quorum: the change may be what repairs the cluster.
 const QUORUM_LIMITS: u32 = 10;
+/// A voter announces its trial for this fraction of the trial limit, which is 20 s on a real node. The
+/// gateway sends a command at most 18 s after it has asked for the trials.
+const NOTICE_DIVISOR: u32 = 3;
 /// Pauses between two polls in one trial limit.
 pub(super) const PAUSES: u32 = 60;
 
@@ -62,7 +65,7 @@ pub(super) enum Stage {
 pub(super) enum Decision {
     /// Poll again after this pause.
     Wait(String, Duration),
-    /// Poll again at once, in this stage.
+    /// Poll again, in this stage.
     Advance(Stage),
     Begin,
     Stop(Ipv4Addr),
@@ -128,6 +131,19 @@ impl TurnMachine {
         self.charged = delay.map(|delay| (delay, now));
         // The more nodes are ahead, the less often: all later ones ask them too.
         Decision::Wait(why, pause * delays.len().max(1) as u32)
+    }
+
+    /// How long the trial stays announced before the last poll. That poll then sees every node that the
+    /// gateway took down without knowing of this trial.
+    pub fn notice(&self, survey: &Survey) -> Duration {
+        let own = node_id(survey.own);
+        let may_vote = |status: &ServiceStatus| status.voters.is_empty() || status.voters.contains(&own);
+        let costs_a_vote = survey.groups.iter().any(|(service, others)| {
+            self.trial.disrupts(service)
+                && !others.is_empty()
+                && survey.services.get(service).is_some_and(may_vote)
+        });
+        if costs_a_vote { self.limit / NOTICE_DIVISOR } else { Duration::ZERO }
     }
 
     /// How far a peer is with this change, in the terms of a profile. `None`: it is at another revision.

@@ -33,8 +33,6 @@ const NAMED: usize = 3;
 const CONFIRMED_MAX: usize = 32;
 /// How long their owners may take: a guardian has 5 s. With the poll it stays below the life of a lease's answers.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(7);
-/// After this long, the control-plane nodes are asked again for their trials.
-const TRIALS_EXPIRE: Duration = Duration::from_secs(1);
 
 pub struct Survey {
     /// The leases' record as it is stored.
@@ -212,25 +210,11 @@ impl Survey {
             Some(key)
         });
         let keys = join_all(checks).await;
-        if self.has_new_trial(agents).await || orama_runtime::elapsed(self.polled) > ANSWERS_EXPIRE {
+        if orama_runtime::elapsed(self.polled) > ANSWERS_EXPIRE {
             return Err(BudgetError::Busy);
         }
         let reasons = self.keys_at_risk(keys.iter().flatten(), member, disruption);
         refusal(&node.node_id, reasons).map_err(BudgetError::Exceeded)
-    }
-
-    /// Trials take no lease, so one may have begun while this survey waited for a node that is down.
-    async fn has_new_trial(&self, agents: &Agents) -> bool {
-        if orama_runtime::elapsed(self.polled) <= TRIALS_EXPIRE {
-            return false;
-        }
-        let control_plane = self.members.values().filter(|it| !self.workers.contains(&it.node.node_id));
-        let checks = control_plane.map(async |member| {
-            let Some(Look::Node(before)) = &member.look else { return false };
-            let now = status::agent_with_trials(agents, &member.node, TRIALS_EXPIRE).await;
-            now.is_ok_and(|now| now.trials.iter().any(|trial| !before.trials.contains(trial)))
-        });
-        join_all(checks).await.contains(&true)
     }
 
     /// Whether nodes would stay up that no command can reach any more.
