@@ -175,12 +175,11 @@ impl Election {
         forward::answers(*self.own.ip(), SocketAddrV4::new(address, self.own.port()), PROBE_LIMIT).await
     }
 
-    /// Renews the lease. Returns when it is or may be lost, with the cause.
-    pub async fn keep(&self, role: &watch::Sender<Role>) -> &'static str {
+    /// Renews the lease. Returns when it is or may be lost, with the cause. `had_seal` is false if the
+    /// registry could not be resealed before this term: it then still needs a leader, to be restored.
+    pub async fn keep(&self, role: &watch::Sender<Role>, mut had_seal: bool) -> &'static str {
         let (own, mut kept) = (*self.own.ip(), orama_runtime::now());
-        // A registry that could not be resealed before this term still needs a leader, to be restored.
-        let mut had_seal = self.registry.store(Registry::has_this_seal).await.unwrap_or(true);
-        let (mut pause, mut checked) = (BEAT_EVERY.saturating_sub(orama_runtime::elapsed(kept)), kept);
+        let (mut pause, mut checked) = (BEAT_EVERY, kept);
         loop {
             sleep(pause).await;
             let (begun, was_cut_off) = (orama_runtime::now(), *role.borrow() != Role::Leading);

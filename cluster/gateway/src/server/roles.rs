@@ -151,6 +151,7 @@ impl Roles {
         let (config, sql) = (Arc::clone(&self.site.config), Arc::clone(&self.sql));
         self.meanwhile(front, self.insist(move || prepare(&config, Arc::clone(&sql)).map(drop))).await?;
         loop {
+            let mut has_seal = true;
             let ready = async {
                 if let Some(election) = election {
                     election
@@ -158,7 +159,7 @@ impl Roles {
                             terms.stepping_down.borrow().as_ref().is_none_or(JoinHandle::is_finished)
                         })
                         .await;
-                    self.reseal().await?;
+                    has_seal = self.reseal().await?;
                 }
                 let site = self.site.clone();
                 self.site
@@ -174,7 +175,7 @@ impl Roles {
             let served = self.lead(terms)?;
             let lost = async {
                 let Some(election) = election else { return std::future::pending().await };
-                election.keep(&self.role).await
+                election.keep(&self.role, has_seal).await
             };
             let (why, resigns) = tokio::select! {
                 why = lost => (why.to_owned(), None),
@@ -215,32 +216,39 @@ impl Roles {
     }
 
     /// Before every term, since a recovery can take the registry back to before a rotation.
-    async fn reseal(&self) -> Result<(), StartError> {
+    /// Returns whether the registry now has this gateway's seal.
+    async fn reseal(&self) -> Result<bool, StartError> {
         let (site, sql, registry) =
             (self.site.clone(), Arc::clone(&self.sql), Arc::clone(&self.site.registry));
         let reseal = move || {
-            if !registry.has_this_seal()?
-                && let Some(epochs) = Epochs::ask(&site.config, &orama_protocol::hex(&site.identity.sha256))?
+            if registry.has_this_seal()? {
+                return Ok(true);
+            }
+            if let Some(epochs) = Epochs::ask(&site.config, &orama_protocol::hex(&site.identity.sha256))?
                 && epochs.reseal(&sql)?
             {
                 tracing::info!("resealed the registry with the new cluster secret");
+                return Ok(true);
             }
-            Ok(())
+            Ok(false)
         };
         self.insist(reseal).await
     }
 
     /// Repeats blocking work on the registry until it succeeds.
-    async fn insist(
+    async fn insist<T: Send + 'static>(
         &self,
-        work: impl Fn() -> Result<(), StartError> + Send + Sync + 'static,
-    ) -> Result<(), StartError> {
+        work: impl Fn() -> Result<T, StartError> + Send + Sync + 'static,
+    ) -> Result<T, StartError> {
         let (work, mut logged) = (Arc::new(work), String::new());
         loop {
             // In a task of its own a panic is an error, so the standby keeps serving.
             let work = Arc::clone(&work);
             let done = spawn("registry", async move { work.blocking(|work| work()).await }).await;
-            let Err(error) = done.map_err(|error| StartError::Serve(error.into()))? else { return Ok(()) };
+            let error = match done.map_err(|error| StartError::Serve(error.into()))? {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
             // The operator needs status and logs also when the registry is damaged.
             let can_wait = error.is_outage() || (error.of_registry().is_some() && self.standby.is_usable());
             if !can_wait {

@@ -527,7 +527,11 @@ async fn a_leader_steps_down_when_the_registry_changes_its_seal_without_an_outag
         heartbeats.changed().await.unwrap();
         change_seal();
     };
-    let both = async { tokio::join!(election.keep(&role), replace) };
+    let both = async { tokio::join!(election.keep(&role, false), replace) };
     let (ended, ()) = tokio::time::timeout(Duration::from_secs(90), both).await.unwrap();
+    assert!(ended.contains("the registry was replaced"));
+
+    // Here the registry was replaced between the reseal and the beginning of the term.
+    let ended = tokio::time::timeout(Duration::from_secs(90), election.keep(&role, true)).await.unwrap();
     assert!(ended.contains("the registry was replaced"));
 }
