@@ -53,8 +53,31 @@ pub fn sync<'a>(
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) -> Result<Synced, Failure> {
+    exchange(&list(gateway)?, gateway, environment, elsewhere, wallet, output)
+}
+
+/// Runs [`sync`] for every node but `leaver`, whose damaged copy must not prevent its removal.
+pub(super) fn sync_without<'a>(
+    leaver: &str,
+    gateway: &Gateway,
+    environment: Option<&Environment>,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> Result<Synced, Failure> {
+    let mut list = list(gateway)?;
+    list.nodes.retain(|node| node.node_id != leaver);
+    exchange(&list, gateway, environment, None, wallet, output)
+}
+
+fn exchange<'a>(
+    list: &RecoveryCopies,
+    gateway: &Gateway,
+    environment: Option<&Environment>,
+    elsewhere: Option<&Path>,
+    wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
+    output: &Output,
+) -> Result<Synced, Failure> {
     let (mut synced, mut failed, mut missing) = (Synced::default(), None, Vec::new());
-    let list = list(gateway)?;
     let mut files = local(environment, elsewhere)?;
     for node in &list.nodes {
         let node_id = text::printable(&node.node_id, 64);

@@ -51,12 +51,12 @@ pub(super) fn confirmed<'a>(
     output: &Output,
 ) -> Result<(), Failure> {
     let brief = gateway.for_diagnosis();
-    let mut has_files = args.at.is_empty() && export::for_removal(&brief, wallet, output);
+    let has_files = args.at.is_empty() && export::for_removal(&brief, wallet, output);
     if !has_files && !args.force && preview::returns_keys(&node_id, gateway)? {
         // A key returns only if the cluster has a copy of its file, so those copies are enough.
         let environment = Connection::selected_environment();
-        has_files = copies::sync_or_warn(gateway, environment.as_ref(), None, wallet, output);
-        if !has_files {
+        if let Err(failure) = copies::sync_without(&node_id, gateway, environment.as_ref(), wallet, output) {
+            output.warning(failure.what());
             let what =
                 format!("cannot remove {node_id}: each other node would need its recovery file to unlock");
             let export = suggest::command(&["node", "export-recovery"]);

@@ -380,6 +380,33 @@ fn without_the_recovery_files_a_leave_is_refused_or_asks_for_them_again() {
 }
 
 #[test]
+fn a_leave_needs_the_recovery_copies_of_only_the_nodes_that_stay() {
+    for (damaged, is_refused) in [("node-10.0.0.4", false), ("node-10.0.0.3", true)] {
+        let nodes = Vec::from_iter((1..=5).map(|last| GOOD.replace("10.0.0.4", &format!("10.0.0.{last}"))));
+        let copy = serde_json::json!({ "public_key": "", "operator_key": "", "sealed_key": "", "file": "" });
+        let node = serde_json::json!({ "node_id": damaged, "public_key": "", "public_ip": "", "copy": copy });
+        let copies = serde_json::json!({ "nodes": [node], "writable": true }).to_string();
+        let (cluster, orama) = (Authority::named(vec![SELF_HOSTED.into()]), Orama::new());
+        let (url, _) = cluster.gateway_with(SELF_HOSTED, move |request, _| match request.line.as_str() {
+            "GET /v1/fleet/report" => report(&nodes.join(",")),
+            "GET /v1/node/recovery" => ok(r#"{"files":[]}"#),
+            "GET /v1/node/recovery/copies" => ok(&copies),
+            line if line.contains("/v1/node/leave") => {
+                ok(r#"{"status":"leaving","node_id":"node-10.0.0.4","wg_ip":"10.0.0.4","waiting_for":[]}"#)
+            }
+            _ => error(404, "no such route"),
+        });
+        orama.file("cluster.pem", &cluster.pem());
+        let add = ["env", "add", "a", &url, "--ca", "cluster.pem", "--api-key-file", "api.key"];
+        assert_eq!(orama.run(&add, "").code, 0);
+
+        let ran = orama.run(&["node", "leave", "--yes", "node-10.0.0.4", "--no-wait"], "");
+        assert_eq!(ran.err.contains("would need its recovery file"), is_refused, "{ran:?}");
+        assert_eq!(ran.code, i32::from(is_refused), "{ran:?}");
+    }
+}
+
+#[test]
 fn a_leave_that_waits_for_a_dead_node_suggests_removing_that_one() {
     let gateway = FakeGateway::start(|request, _| {
         let dead = GOOD.replace("10.0.0.4", "10.0.0.5").replace("\"reachable\":true", "\"reachable\":false");
