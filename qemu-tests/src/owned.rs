@@ -244,7 +244,19 @@ impl OwnedCluster {
     /// Repeats a read until it succeeds. The scenario fails on a timeout, or if `look` runs a command that changes state.
     #[track_caller]
     pub fn wait<T, E: std::fmt::Debug>(&self, what: &str, look: impl Fn() -> Result<T, E>) -> T {
-        let (begun, limit) = (Instant::now(), self.fleet.host_time(Backend::current().settle_limit()));
+        self.wait_after(Duration::ZERO, what, look)
+    }
+
+    /// Waits for something that the product may put off for as long as `delay`.
+    #[track_caller]
+    pub fn wait_after<T, E: std::fmt::Debug>(
+        &self,
+        delay: Duration,
+        what: &str,
+        look: impl Fn() -> Result<T, E>,
+    ) -> T {
+        let (begun, limit) =
+            (Instant::now(), self.fleet.host_time(delay + Backend::current().settle_limit()));
         loop {
             match reads::only(&look) {
                 Ok(found) => return found,

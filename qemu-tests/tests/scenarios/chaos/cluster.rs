@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use orama_protocol::update::UpdateState;
 use qemu_tests::artifacts::{Artifacts, Image};
@@ -19,6 +19,8 @@ use super::tally::Tally;
 /// Machines beyond the members: one for the next to join, and one for a dismissed node that keeps calling.
 const SPARE: usize = 2;
 const NEXT_VERSION: &str = "0.2.0";
+/// A rollout pauses for this long after a fault has made an updated node unhealthy.
+const ROLLOUT_CALM: Duration = Duration::from_secs(300);
 
 pub struct Member {
     pub machine: usize,
@@ -179,7 +181,7 @@ impl Cluster {
         };
         // Each node has the whole limit.
         for wanted in 1..=self.members.len() {
-            self.owned.wait("one more updated node", || {
+            self.owned.wait_after(ROLLOUT_CALM, "one more updated node", || {
                 match self.members.iter().filter(is_updated).count() {
                     count if count >= wanted => Ok(()),
                     _ => Err(format!("{:?}", self.owned.report())),

@@ -177,8 +177,10 @@ impl Health {
         let Some((text, _)) = node.last.clone() else { return Some(Verdict::Healthy) };
         Some(if node.unhealthy >= UNHEALTHY_LIMIT || node.unreachable >= UNREACHABLE_LIMIT {
             Verdict::Failed(text)
-        } else if node.now.is_some() || node.unhealthy >= BRIEF {
+        } else if node.now.is_some() {
             Verdict::Doubtful(text)
+        } else if node.unhealthy >= BRIEF {
+            Verdict::Doubtful(format!("{text} (seen within the last {} minutes)", CALM / 60))
         } else {
             Verdict::Healthy
         })
