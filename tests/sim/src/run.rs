@@ -10,7 +10,7 @@ use crate::checks::{CALM, Checks, Violation};
 use crate::cluster::{Cluster, Programs};
 use crate::coverage::Counts;
 use crate::operations::{Operation, Operations};
-use crate::operator::Operator;
+use crate::operator::{Command, Operator};
 use crate::raft::REGISTRY;
 use crate::schedule::{Action, Dice, Epilogue, Schedule};
 use crate::world::World;
@@ -95,6 +95,18 @@ async fn monitor(operator: Operator, checks: Checks) {
         let asked = sim.now();
         if let Some(report) = operator.report().await {
             checks.observe(&report, asked);
+            // A key cannot return to a new owner's wallet before this step, which the alarm names.
+            let mut alarms = report.nodes.iter().flat_map(|node| &node.alarms);
+            if operator.world.until_healing(Duration::MAX).is_zero()
+                && alarms.any(|alarm| alarm.name == "recovery-file")
+                && report
+                    .nodes
+                    .iter()
+                    .flat_map(|node| &node.custody)
+                    .any(|key| key.k > 0 && key.reachable <= key.k)
+            {
+                operator.run(&Command::new("node export-recovery")).await;
+            }
         }
     }
 }

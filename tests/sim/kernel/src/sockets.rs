@@ -58,9 +58,16 @@ impl Kernel {
     }
 
     fn next_port(&mut self, host: HostId) -> u16 {
-        let port = &mut self.hosts[host].last_port;
-        *port = if EPHEMERAL_PORTS.contains(&(*port + 1)) { *port + 1 } else { EPHEMERAL_PORTS.start };
-        *port
+        let host = &mut self.hosts[host];
+        // A long run goes through the whole range, and must then skip the ports that are still bound.
+        for _ in EPHEMERAL_PORTS {
+            let next = host.last_port + 1;
+            host.last_port = if EPHEMERAL_PORTS.contains(&next) { next } else { EPHEMERAL_PORTS.start };
+            if host.listeners.keys().all(|(bound, _)| *bound != host.last_port) {
+                break;
+            }
+        }
+        host.last_port
     }
 
     fn unix_path(&mut self, caller: Caller, address: u64) -> Result<crate::disk::Place, Stop> {

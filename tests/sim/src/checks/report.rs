@@ -103,5 +103,5 @@ fn check_state(world: &World, node: &Node, said: &NodeReport, state: &State, ask
         }
         State::Off | State::Locked | State::Running { .. } => return Ok(()),
     };
-    Err(Violation::new("report", [node], format!("{node} {wrong}")))
+    Err(Violation::new("report", [node], format!("{node} {wrong}: {}", said.detail)))
 }
