@@ -51,9 +51,24 @@ struct Section {
 }
 
 impl crate::Policy {
+    fn is_added(&self) -> bool {
+        !OWN_SERVICES.contains(&self.name.as_str())
+    }
+
+    /// Refuses to set aside the data of a service that has none, or whose data other nodes rely on.
+    pub fn check_set_aside(&self) -> Result<(), &'static str> {
+        if self.filesystem.writable.is_empty() {
+            Err("it has no writable path")
+        } else if !self.is_added() || !self.cluster.join.is_empty() || self.cluster.membership.is_some() {
+            Err("it is replicated or part of OramaOS; for a database, use `orama cluster rebuild`")
+        } else {
+            Ok(())
+        }
+    }
+
     /// Whether an added service keeps data that no backup holds, and its profile does not call it disposable.
     pub fn lacks_backup(&self) -> bool {
-        let is_excused = self.1.is_disposable || OWN_SERVICES.contains(&self.name.as_str());
+        let is_excused = self.1.is_disposable || !self.is_added();
         self.backup.is_none() && !self.filesystem.writable.is_empty() && !is_excused
     }
 }

@@ -14,7 +14,7 @@ use crate::fields::{MAX_ENTRIES, bounded, number, one_of, seconds, service_name,
 use crate::names::{self, Capability, Signal};
 use crate::spec::{CgroupLimits, Namespaces, Restart, Rlimit, Spec, Stop};
 use crate::template::Template;
-use crate::{Policy, SCHEMA_VERSION, Scaling, Sets, Tls, raw};
+use crate::{Job, OwnRoot, Policy, SCHEMA_VERSION, Scaling, Sets, StepOptions, Tls, raw};
 
 /// Open files unless the policy says otherwise: enough for a busy server, and few against [`crate::LOCAL_PORTS`].
 const DEFAULT_NOFILE: u64 = 8192;
@@ -22,11 +22,13 @@ const DEFAULT_NOFILE: u64 = 8192;
 pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<PolicyError>> {
     let mut raw: raw::File = deserialize(file, text)?;
     let mut report = Report::new(file, text);
+    let (root, steps) = (OwnRoot::check(&mut report, &raw), StepOptions::check(&mut report, &raw));
+    let job = Job::check(&mut report, &raw);
     let tls = raw.tls.take();
     let is_disposable = raw.filesystem.disposable.unwrap_or(false);
     let spec = spec(&mut report, raw, sets);
     let tls = tls.map(|tls| Tls::check(&mut report, &tls, &spec));
-    report.finish().map(|()| Policy(spec, crate::Additions { tls, is_disposable }))
+    report.finish().map(|()| Policy(spec, crate::Additions { tls, is_disposable, root, steps, job }))
 }
 
 fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {

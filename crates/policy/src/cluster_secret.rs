@@ -109,6 +109,7 @@ pub struct Common {
     others: Vec<OtherNode>,
     /// A service, and the epoch of its certificate.
     epoch: Option<(String, String)>,
+    credentials: BTreeMap<String, Zeroizing<String>>,
 }
 
 enum Source {
@@ -123,7 +124,12 @@ struct Secret(Zeroizing<[u8; 32]>);
 impl Common {
     /// The others are all nodes but this one.
     pub fn new(cluster_secret: &str, others: Vec<OtherNode>) -> Self {
-        Self { source: Source::Cluster(Zeroizing::new(cluster_secret.to_owned())), others, epoch: None }
+        Self {
+            source: Source::Cluster(Zeroizing::new(cluster_secret.to_owned())),
+            others,
+            epoch: None,
+            credentials: BTreeMap::new(),
+        }
     }
 
     /// For a worker, from the name, `${secret}` and `${stable_secret}` of some services. The secrets of the rest are empty.
@@ -135,12 +141,24 @@ impl Common {
             source: Source::Granted(services.into_iter().filter_map(parse).collect()),
             others,
             epoch: None,
+            credentials: BTreeMap::new(),
         }
     }
 
     /// Every secret is empty.
     pub fn withholding(others: Vec<OtherNode>) -> Self {
         Self::granted([], others)
+    }
+
+    /// Adds the values of the profile's credentials, or fails as [`Spec::check_credentials`] does.
+    pub fn with_credentials<'a>(
+        self,
+        spec: &Spec,
+        value_of: impl Fn(&str) -> Option<&'a str>,
+    ) -> Result<Self, String> {
+        spec.check_credentials(&value_of)?;
+        let entry = |name: &str| Some((name.to_owned(), Zeroizing::new(value_of(name)?.to_owned())));
+        Ok(Self { credentials: spec.credentials().into_iter().filter_map(entry).collect(), ..self })
     }
 
     /// A secret that the profile uses and that is not here.
@@ -289,7 +307,8 @@ impl Spec {
                 Variable::TlsCertificate => common.tls(service).1.into(),
                 _ => self.value(variable, variables),
             };
-            file.text.fill(&mut text, own);
+            let credential = |name: &str| common.credentials.get(name).map_or("", |value| value.as_str());
+            file.text.fill_private(&mut text, own, credential);
             for other in
                 file.each.iter().flat_map(|each| common.others.iter().map(move |other| (each, other)))
             {
@@ -301,7 +320,7 @@ impl Spec {
                     _ => own(variable),
                 });
             }
-            file.end.fill(&mut text, own);
+            file.end.fill_private(&mut text, own, credential);
             (self.expand(&file.path, variables).into(), text)
         })
     }

@@ -121,6 +121,7 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
     changes.differs("stop", was.stop != *stop);
     changes.differs("reload", was.reload != *reload);
 
+    additions(&mut changes, old, new);
     files(&mut changes, &was.filesystem, filesystem);
     openings(&mut changes, &old.openings(), &new.openings());
     fence(&mut changes, &was.landlock, landlock);
@@ -183,6 +184,39 @@ impl Changes {
             std::cmp::Ordering::Less => Direction::Lost,
         };
         self.add(direction, format!("{what}: {} -> {}", shown(old), shown(new)));
+    }
+}
+
+fn additions(changes: &mut Changes, old: &Policy, new: &Policy) {
+    // [tls] is compared with the openings, and `disposable` only silences a warning.
+    let crate::Additions { tls: _, is_disposable: _, root, steps, job } = &new.1;
+    changes.subject = "life";
+    let schedule = |job: Option<crate::Job>| job.map_or_else(|| "none".to_owned(), |job| job.to_string());
+    changes.changed("job", &schedule(old.job()), &schedule(*job));
+    let has_other_options = old.binary == new.binary && old.step_options() != steps;
+    changes.differs("prepare steps", old.prepare == new.prepare && has_other_options);
+
+    changes.subject = "files";
+    let seen = |root: Option<&crate::OwnRoot>| match root {
+        Some(root) => format!("has the folder {} as its root", root.folder.display()),
+        None => "sees the node's libraries".to_owned(),
+    };
+    let (before, now) = (seen(old.own_root()), seen(root.as_ref()));
+    changes.replaced(before != now, || now.clone(), || before.clone());
+    for (from, to, direction) in [(old, new, Direction::Gained), (new, old, Direction::Lost)] {
+        for name in to.credentials().difference(&from.credentials()) {
+            changes.add(direction, format!("has the credential {name}"));
+        }
+        let Some((was, is)) = from.own_root().zip(to.own_root()) else { continue };
+        for path in was.hidden.iter().filter(|path| !is.hides(path)) {
+            changes.add(direction, format!("may read {} of its root", path.display()));
+        }
+        let could = |path: &Path| was.programs.iter().chain(from.started_programs()).any(|it| path == it);
+        for path in BTreeSet::from_iter(is.programs.iter().chain(to.started_programs())) {
+            if !could(path) {
+                changes.add(direction, format!("may execute {}", path.display()));
+            }
+        }
     }
 }
 

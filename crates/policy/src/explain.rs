@@ -38,7 +38,7 @@ pub fn explain(policy: &Policy) -> Vec<Section> {
     let plain =
         |title, lines: Vec<String>| Section { title, lines: lines.into_iter().map(Line::plain).collect() };
     let mut sections = vec![
-        plain("Program", program(spec)),
+        plain("Program", [program(spec), additions(policy)].concat()),
         plain("Life", life(spec)),
         plain("Files", rights::files(spec)),
         plain("Network", rights::network(policy)),
@@ -47,6 +47,20 @@ pub fn explain(policy: &Policy) -> Vec<Section> {
     ];
     sections.extend(rights::calls(spec));
     sections
+}
+
+fn additions(policy: &Policy) -> Vec<String> {
+    let mut lines = Vec::from_iter(policy.job().map(|job| format!("as a job that {job}")));
+    lines.extend(policy.credentials().iter().map(|name| format!("with the credential {name}")));
+    if let Some(root) = policy.own_root() {
+        lines.push(format!(
+            "in the folder {} as its root, in place of the node's files",
+            root.folder.display()
+        ));
+        let others = policy.started_programs().chain(&root.programs).filter(|path| **path != policy.binary);
+        lines.extend(others.map(|path| format!("where it may also execute {}", path.display())));
+    }
+    lines
 }
 
 fn program(spec: &Spec) -> Vec<String> {

@@ -21,7 +21,8 @@ const MAX_NAME: usize = 255;
 /// Longest argument or environment entry in bytes (MAX_ARG_STRLEN, without the NUL).
 const MAX_ARGUMENT: usize = 131_071;
 /// Trees of which a profile cannot list a part, and why.
-const RESERVED: [(&str, &str); 4] = [
+const RESERVED: [(&str, &str); 5] = [
+    (crate::ROOTS, "each root there is visible only to its own service"),
     ("/proc", "the sandbox makes its own; `host_proc = true` in [filesystem] adds the machine-wide files"),
     ("/sys", "the sandbox has none; `host_sys = true` in [filesystem] shows it read-only"),
     ("/dev", "the sandbox makes its own"),
@@ -148,7 +149,7 @@ pub(crate) fn template(report: &mut Report<'_>, text: &Spanned<String>, has_data
         let what = format!("longer than the {MAX_ARGUMENT} bytes that the kernel passes to a program");
         report.add_with(text.span(), what, "write it into a [[file]] and name that".to_owned());
     }
-    if template.variables().any(Variable::is_private) {
+    if template.variables().any(Variable::is_private) || template.credentials().next().is_some() {
         let hint = "others can read what stands here; write it into a [[file]] and name that".to_owned();
         report.add_with(text.span(), "a secret that only private files may hold", hint);
     }
@@ -182,7 +183,7 @@ fn template_error(report: &mut Report<'_>, span: Range<usize>, error: TemplateEr
         TemplateError::Unknown { at: offset, name } => {
             let known = Variable::ALL.map(|(known, _)| known);
             let hint = did_you_mean(&name, known.into_iter())
-                .unwrap_or_else(|| format!("known: {}", known.join(", ")));
+                .unwrap_or_else(|| format!("known: {}, credential.NAME", known.join(", ")));
             report.add_with(at(offset), format!("unknown variable `${{{name}}}`"), hint);
         }
     }

@@ -9,16 +9,19 @@ mod backup;
 mod call;
 mod check;
 mod cluster_secret;
+mod credentials;
 mod diff;
 mod error;
 mod explain;
 mod fields;
 pub mod filter;
+mod job;
 mod lint;
 mod load;
 mod names;
 mod order;
 mod outline;
+mod own_root;
 mod patch;
 mod phrase;
 mod ports;
@@ -39,13 +42,16 @@ use std::ops::Deref;
 pub use backup::{Backup, BackupFormat};
 pub use call::{Call, Shape, address_argument, path_arguments};
 pub use cluster_secret::{ClusterSecret, Common, OtherNode};
+pub use credentials::is_credential_name;
 pub use diff::{Change, Direction, diff};
 pub use error::PolicyError;
 pub use explain::{Answer, CallExplanation, Line, RuleExplanation, Section, explain, explain_call};
+pub use job::Job;
 pub use lint::{Finding, Severity, Source, lint, lint_directory, lint_with_upgrade_advice};
 pub use load::{Loaded, Refused, declared_name, load_dir, read_bounded, toml_files};
 pub use names::{Capability, Device, Signal, is_interpreter};
-pub use patch::{Observed, patch};
+pub use own_root::{OwnRoot, ROOTS, StepOptions};
+pub use patch::{Observed, patch, patch_with_sets};
 pub use ports::Tls;
 pub use rules::{Action, Comparison, Condition, Denial, Mode, Origin, Rule, Seccomp, Sysno};
 pub use scaling::{Allowance, Scaling};
@@ -84,6 +90,9 @@ pub struct Policy(Spec, Additions);
 struct Additions {
     tls: Option<Tls>,
     is_disposable: bool,
+    root: Option<OwnRoot>,
+    steps: Vec<StepOptions>,
+    job: Option<Job>,
 }
 
 impl Policy {

@@ -1,6 +1,8 @@
 //! The smallest addition to a profile that would allow what a service was seen to do, as TOML to append, with the
 //! evidence as comments. Arguments become conditions where they tell calls apart; paths never do.
 
+mod general;
+
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -9,7 +11,8 @@ use syscalls::x86_64::Sysno;
 use crate::call::classes::{Class, danger};
 use crate::call::{Call, INT, Shape, table, telling};
 use crate::verdict::Verdict;
-use crate::{Policy, Sets};
+use crate::{Policy, Rule, Sets};
+pub use general::patch_with_sets;
 
 /// A call that was seen, and how often.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -224,21 +227,20 @@ fn purpose(seen: &Call, call: Sysno) -> String {
     shown.join(", ")
 }
 
+fn allows(rules: &[Rule], seen: &Call) -> bool {
+    let Some(call) = seen.sysno() else { return false };
+    rules.iter().any(|rule| {
+        rule.syscalls.contains(&call) && rule.conditions_of(call).iter().all(|it| it.holds(&seen.args))
+    })
+}
+
 /// Names the sets that would allow much of it: shorter to read than rules, and kept up with the runtimes.
 fn sets_hint(text: &mut String, missing: &[&Observed]) {
     let sets = Sets::builtin();
     for name in sets.names() {
         let Some(Ok(rules)) = sets.get(name) else { continue };
-        let allows = |seen: &Observed| {
-            rules.iter().any(|rule| {
-                seen.call.sysno().is_some_and(|call| {
-                    rule.syscalls.contains(&call)
-                        && rule.conditions_of(call).iter().all(|condition| condition.holds(&seen.call.args))
-                })
-            })
-        };
         let covered: std::collections::BTreeSet<Shape> =
-            missing.iter().filter(|seen| allows(seen)).map(|seen| seen.call.shape()).collect();
+            missing.iter().filter(|seen| allows(rules, &seen.call)).map(|seen| seen.call.shape()).collect();
         let calls: usize = rules.iter().map(|rule| rule.syscalls.len()).sum();
         if covered.len() >= SET_WORTH.min(calls) {
             let _never_fails =

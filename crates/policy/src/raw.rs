@@ -32,7 +32,7 @@ pub(crate) struct File {
     /// For people.
     #[serde(default)]
     pub description: String,
-    /// A 64-bit x86 ELF program, executable by everybody; absolute path. No shell, no script.
+    /// A 64-bit x86 ELF program, executable by everybody; absolute path. No script, and an interpreter only with [root].
     #[schemars(regex(pattern = "^/"))]
     pub binary: Text,
     /// argv after the binary. ${node_id}, ${wg_ip}, ${name} and ${data} are filled in; $$ is a dollar.
@@ -55,11 +55,15 @@ pub(crate) struct File {
     pub after: Vec<Text>,
     /// Who it runs as.
     pub user: Spanned<User>,
+    /// A folder that is its whole file system, with its own C library, interpreter and helper programs.
+    pub root: Option<crate::own_root::RawRoot>,
+    /// Makes it a job, which runs to completion.
+    pub job: Option<crate::job::RawJob>,
     /// Private files that are written before each start, after its steps.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub file: Vec<PrivateFile>,
-    /// Steps before each start, such as init: the same binary in the same sandbox.
+    /// Steps before each start, such as init, in the same sandbox.
     #[serde(default)]
     #[schemars(length(max = 16))]
     pub prepare: Vec<Spanned<Prepare>>,
@@ -121,6 +125,12 @@ pub(crate) struct User {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Prepare {
+    /// Another program of the service's [root] than its binary.
+    #[schemars(regex(pattern = "^/"))]
+    pub program: Option<Text>,
+    /// Writes the profile's files before this step, so that it can read them. Default false.
+    #[serde(default)]
+    pub with_files: bool,
     /// argv after the binary. Variables are filled in.
     #[schemars(length(max = 256))]
     pub arguments: Vec<Text>,
@@ -137,7 +147,7 @@ pub(crate) struct Prepare {
 pub(crate) struct PrivateFile {
     /// Below a writable path, such as ${data}/secret; missing folders are created.
     pub path: Text,
-    /// Its content. ${secret}, ${libp2p_id} and ${libp2p_key} are known here as well.
+    /// Its content. ${secret}, ${credential.NAME}, ${libp2p_id} and ${libp2p_key} are known here as well.
     #[serde(default)]
     pub text: Option<Text>,
     /// Put behind the text once for each other node, whose ${node_id}, ${wg_ip} and ${libp2p_id} are filled in.

@@ -118,6 +118,8 @@ pub struct Template {
 enum Piece {
     Text(String),
     Variable(Variable),
+    /// `${credential.NAME}`
+    Credential(String),
 }
 
 /// What is wrong with a template, at which byte of it.
@@ -146,13 +148,18 @@ impl Template {
                     return Err(TemplateError::Unclosed { at: dollar });
                 };
                 let name = &inner[..length];
-                let Some((_, variable)) = Variable::ALL.iter().find(|(known, _)| *known == name) else {
-                    return Err(TemplateError::Unknown { at: dollar, name: name.to_owned() });
+                let variable = Variable::ALL.iter().find(|(known, _)| *known == name);
+                let credential =
+                    name.strip_prefix("credential.").filter(|name| crate::is_credential_name(name));
+                let piece = match (variable, credential) {
+                    (Some((_, variable)), _) => Piece::Variable(*variable),
+                    (None, Some(name)) => Piece::Credential(name.to_owned()),
+                    (None, None) => return Err(TemplateError::Unknown { at: dollar, name: name.to_owned() }),
                 };
                 if !plain.is_empty() {
                     pieces.push(Piece::Text(std::mem::take(&mut plain)));
                 }
-                pieces.push(Piece::Variable(*variable));
+                pieces.push(piece);
                 at = dollar + 2 + length + 1;
             } else {
                 plain.push('$');
@@ -173,13 +180,38 @@ impl Template {
     pub(crate) fn variables(&self) -> impl Iterator<Item = Variable> + '_ {
         self.pieces.iter().filter_map(|piece| match piece {
             Piece::Variable(variable) => Some(*variable),
-            Piece::Text(_) => None,
+            Piece::Text(_) | Piece::Credential(_) => None,
         })
     }
 
+    pub(crate) fn credentials(&self) -> impl Iterator<Item = &str> {
+        self.pieces.iter().filter_map(|piece| match piece {
+            Piece::Credential(name) => Some(name.as_str()),
+            Piece::Text(_) | Piece::Variable(_) => None,
+        })
+    }
+
+    /// Whether the text is one credential, with at most a line break after it.
+    pub(crate) fn is_one_credential(&self) -> bool {
+        match &self.pieces[..] {
+            [Piece::Credential(_), Piece::Text(end)] => end.trim().is_empty(),
+            pieces => matches!(pieces, [Piece::Credential(_)]),
+        }
+    }
+
     pub(crate) fn fill<'a>(&self, out: &mut String, value: impl Fn(Variable) -> Cow<'a, str>) {
+        self.fill_private(out, value, |_| "");
+    }
+
+    pub(crate) fn fill_private<'a>(
+        &self,
+        out: &mut String,
+        value: impl Fn(Variable) -> Cow<'a, str>,
+        credential: impl Fn(&str) -> &'a str,
+    ) {
         for piece in &self.pieces {
             match piece {
+                Piece::Credential(name) => out.push_str(credential(name)),
                 Piece::Text(text) => out.push_str(text),
                 Piece::Variable(variable) => out.push_str(&value(*variable)),
             }
@@ -193,6 +225,7 @@ impl fmt::Display for Template {
         for piece in &self.pieces {
             match piece {
                 Piece::Text(text) => out.write_str(&text.replace("${", "$${"))?,
+                Piece::Credential(name) => write!(out, "${{credential.{name}}}")?,
                 Piece::Variable(variable) => {
                     let name = Variable::ALL.iter().find(|(_, known)| known == variable);
                     write!(out, "${{{}}}", name.map_or("", |(name, _)| name))?;

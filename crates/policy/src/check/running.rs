@@ -32,9 +32,9 @@ pub(super) fn files(
         };
         let (text, each, end) = (content(&file.text), content(&file.each), content(&file.end));
         let known = [Variable::NodeId, Variable::WgIp, Variable::Libp2pId];
-        if let Some((_, span)) =
-            each.as_ref().filter(|(each, _)| each.variables().any(|it| !known.contains(&it)))
-        {
+        if let Some((_, span)) = each.as_ref().filter(|(each, _)| {
+            each.variables().any(|it| !known.contains(&it)) || each.credentials().next().is_some()
+        }) {
             let hint = "peer variables: node_id, wg_ip, libp2p_id".to_owned();
             report.add_with(span.clone(), "`each` uses a variable that peers do not have", hint);
         }

@@ -13,7 +13,7 @@ pub(super) fn seccomp(report: &mut Report<'_>, raw: &raw::Seccomp, sets: &Sets) 
     let mode = one_of(report, "mode", &modes, &raw.mode).unwrap_or(Mode::Enforce);
     let mut allow = Vec::new();
     let mut seen: Vec<&str> = Vec::new();
-    for name in raw.sets.iter().take(MAX_ENTRIES) {
+    for name in raw.all_sets().take(MAX_ENTRIES) {
         if seen.contains(&name.get_ref().as_str()) {
             report.add(name.span(), format!("set `{}` is listed twice", name.get_ref()));
             continue;

@@ -58,13 +58,13 @@ fn reserved_ports(list: &mut Findings<'_>, profile: &Profile<'_>) {
 fn program(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
     let name = policy.binary.file_name().unwrap_or_default().to_string_lossy();
-    if is_interpreter(&name) {
+    if is_interpreter(&name) && policy.own_root().is_none() {
         let what = format!("`{name}` is an interpreter: an attacker can use it to run arbitrary code");
         list.warn(
             "interpreter",
             raw.binary.span(),
             what,
-            "set `binary` to the service's own executable; nodes have no shell",
+            "set `binary` to the service's own executable, or give it a [root]; nodes have no shell",
         );
     }
     // Not an error, as nodes have always run such a profile.

@@ -28,9 +28,10 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     }
     unused_sets(list, profile);
     let rules = &profile.policy.seccomp.allow;
+    let lists_programs = profile.policy.own_root().is_some_and(|root| !root.programs.is_empty());
     for (of_entry, entry) in own(profile) {
         shadowed(list, rules, &of_entry, entry);
-        opened(list, &rules[of_entry.start], entry);
+        opened(list, &rules[of_entry.start], entry, lists_programs);
         if entry.get_ref().why.get_ref().trim_start().starts_with(UNEXPLAINED) {
             let span = entry.get_ref().why.span();
             list.warn(
@@ -60,7 +61,7 @@ fn own<'p>(profile: &'p Profile<'_>) -> Vec<(Range<usize>, &'p Spanned<raw::Allo
 /// A set none of whose rules adds anything to the other sets.
 fn unused_sets(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let rules = &profile.policy.seccomp.allow;
-    for name in &profile.raw.seccomp.sets {
+    for name in profile.raw.seccomp.all_sets() {
         let of_set = |rule: &&Rule| rule.origin.set.as_deref() == Some(name.get_ref());
         let others = || rules.iter().filter(|rule| rule.origin.set.is_some() && !of_set(rule));
         let adds = rules.iter().filter(of_set).any(|rule| {
@@ -119,14 +120,14 @@ fn shadowed(list: &mut Findings<'_>, rules: &[Rule], own: &Range<usize>, entry: 
     }
 }
 
-fn opened(list: &mut Findings<'_>, rule: &Rule, entry: &Spanned<raw::Allow>) {
+fn opened(list: &mut Findings<'_>, rule: &Rule, entry: &Spanned<raw::Allow>, lists_programs: bool) {
     for (call, name) in rule.syscalls.iter().zip(&entry.get_ref().syscalls) {
         if let Some(danger) = danger(*call) {
             let hint =
                 "most programs work without it: try [[seccomp.deny]] with errno = \"ENOSYS\" or \"EPERM\"";
             list.warn("dangerous-call", name.span(), format!("`{call}` {danger}"), hint);
         }
-        if matches!(*call, Sysno::execve | Sysno::execveat) {
+        if matches!(*call, Sysno::execve | Sysno::execveat) && !lists_programs {
             let message = format!(
                 "`{call}` lets the service re-execute its binary and, through the loader, run any file it can read"
             );

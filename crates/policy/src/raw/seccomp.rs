@@ -25,6 +25,10 @@ pub(crate) struct Seccomp {
     #[serde(default)]
     #[schemars(schema_with = "schema::sets")]
     pub sets: Vec<Text>,
+    /// Further sets, in a form that can be appended to a file.
+    #[serde(default)]
+    #[schemars(length(max = 256))]
+    include: Vec<Include>,
     /// Single rules.
     #[serde(default)]
     #[schemars(length(max = 512))]
@@ -33,6 +37,19 @@ pub(crate) struct Seccomp {
     #[serde(default)]
     #[schemars(length(max = 512))]
     pub deny: Vec<Spanned<Deny>>,
+}
+
+impl Seccomp {
+    pub fn all_sets(&self) -> impl Iterator<Item = &Text> {
+        self.sets.iter().chain(self.include.iter().map(|include| &include.set))
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Include {
+    /// The name of a set.
+    set: Text,
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -163,7 +163,21 @@ fn the_policies_we_ship_are_good() {
 fn every_set_we_ship_is_good_and_used_by_nobody_is_fine() {
     let sets = Sets::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../policies/sets"));
     let names: Vec<&str> = sets.names().collect();
-    assert_eq!(names, ["base", "files", "fsync", "gossip", "interfaces", "network", "transfer"]);
+    assert_eq!(
+        names,
+        [
+            "base",
+            "daemon",
+            "files",
+            "fsync",
+            "gossip",
+            "interfaces",
+            "network",
+            "runtime",
+            "transfer",
+            "workers"
+        ]
+    );
     for name in names {
         let rules = sets.get(name).expect("listed").unwrap_or_else(|reason| panic!("{reason}"));
         assert!(!rules.is_empty(), "{name}");

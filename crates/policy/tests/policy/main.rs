@@ -1,5 +1,6 @@
 //! Profiles from outside: parsing, meaning, lints, the schema and the shipped files.
 
+mod additions;
 mod compatibility;
 mod directory;
 mod errors;

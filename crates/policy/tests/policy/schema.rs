@@ -63,7 +63,7 @@ fn every_profile_in_use_and_the_documented_one_validate() {
 fn the_documentation_is_complete() {
     let document =
         fs::read_to_string(root().join("docs/reference/profiles.md")).expect("docs/reference/profiles.md");
-    let head = "```toml\n# A complete example: every section, most fields.\n";
+    let head = "```toml\n# A complete example of a daemon, with most fields.\n";
     let (_, rest) = document.split_once(head).expect("the example");
     let (example, _) = rest.split_once("```").expect("its end");
     let policy =
@@ -81,7 +81,10 @@ fn the_documentation_is_complete() {
     assert!(validator().is_valid(&example));
     let schema = schema();
     for field in schema["properties"].as_object().expect("properties").keys() {
-        assert!(example.get(field).is_some(), "the example has no `{field}`");
+        // These two exclude other sections of the example.
+        let is_apart =
+            ["job", "root"].contains(&field.as_str()) && document.contains(&format!("### `[{field}]`"));
+        assert!(is_apart || example.get(field).is_some(), "the example has no `{field}`");
     }
     let definitions = schema["definitions"].as_object().expect("definitions");
     let fields = definitions.values().filter_map(|definition| definition["properties"].as_object());
