@@ -228,7 +228,10 @@ impl Image<'_> {
         let rootfs = made.join("rootfs.squashfs");
         let verified = rootfs::pack_and_hash(&work.join("root"), &rootfs)?;
         if fs::metadata(&rootfs)?.len() > orama_release::make::SLOT_BYTES {
-            return Err("with these services the root file system does not fit into a slot".into());
+            let sizes = String::from_iter(shipment.notes.iter().map(|note| format!("; {note}")));
+            return Err(
+                format!("with these services the root file system does not fit into a slot{sizes}").into()
+            );
         }
 
         let cmdline = uki::with_root(published.text(".cmdline")?, &verified);

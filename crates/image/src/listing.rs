@@ -170,6 +170,8 @@ fn objection(entry: &Entry<'_>, services: &BTreeSet<PathBuf>) -> Option<String> 
             return Some(format!("links to {}, not {expected}", target.unwrap_or("nothing")));
         }
         "lrwxrwxrwx"
+    } else if target.is_some() && Path::new("/").join(path).starts_with(orama_policy::ROOTS) {
+        "lrwxrwxrwx"
     } else if services.contains(&Path::new("/").join(path)) {
         ["drwxr-xr-x", "-rwxr-xr-x"].into_iter().find(|plain| *plain == mode).unwrap_or("-rw-r--r--")
     } else {

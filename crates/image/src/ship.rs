@@ -2,6 +2,7 @@
 //! those need, and nothing else. The services of OramaOS and those of `--service` both come this way.
 
 mod libraries;
+mod own_root;
 mod tree;
 
 use std::collections::BTreeSet;
@@ -126,19 +127,24 @@ impl Shipment {
     }
 
     fn add_folder(&mut self, tree: Tree<'_>, libraries: Option<Tree<'_>>) -> Result<(), ShipError> {
-        let files = tree.inspect()?;
         for (name, file) in tree.toml_files(Path::new("sets"))? {
+            self.give_way_to_set(&name)?;
             self.put_text(&Path::new(POLICIES).join("sets").join(name), &file)?;
         }
         let sets = Sets::load(&self.at(POLICIES).join("sets"));
-        let before = self.services.len();
+        let mut profiles = Vec::new();
         for (_, file) in &tree.toml_files(Path::new(""))? {
             let text = orama_policy::read_bounded(file).map_err(|why| refused(file, why))?;
             let policy = Policy::parse(&file.display().to_string(), &text, &sets)
                 .map_err(|error| ShipError::Profile(error.to_string()))?;
-            self.check_beside_others(&policy, file)?;
+            profiles.push((policy, file.clone()));
+        }
+        let roots = profiles.iter().filter_map(|(policy, _)| Some(tree.0.join(&policy.own_root()?.folder)));
+        let files = tree.inspect(&Vec::from_iter(roots))?;
+        for (policy, file) in &profiles {
+            self.check_beside_others(policy, file)?;
             self.put_text(&Path::new(POLICIES).join(format!("{}.toml", policy.name)), file)?;
-            for (name, path) in self.furnish(&policy, tree, libraries)? {
+            for (name, path) in self.furnish(policy, tree, libraries)? {
                 let digest = sha256(&self.at(&path)).map_err(unreadable(&path))?;
                 let modules = sbom::go_modules(&self.at(&path)).map_err(unreadable(&path))?;
                 self.components.insert(sbom::Component::file(&name, &digest));
@@ -146,7 +152,7 @@ impl Shipment {
             }
             self.services.push(policy.name.clone());
         }
-        if self.services.len() == before {
+        if profiles.is_empty() {
             return Err(refused(tree.0, "it has no profile; put NAME.toml at its top"));
         }
         self.components.extend(tree.debian_package());
@@ -156,6 +162,24 @@ impl Shipment {
             self.notes.push(format!("{folder}: left out {unused} files that no profile names or needs"));
         }
         Ok(())
+    }
+
+    /// Users may have had sets of these names before the image did. Theirs applies, unless ours is in use.
+    fn give_way_to_set(&self, file: &str) -> Result<(), ShipError> {
+        let (name, folder) = (file.trim_end_matches(".toml"), self.at(POLICIES));
+        let ours = folder.join("sets").join(file);
+        if !["daemon", "runtime", "workers"].contains(&name)
+            || !ours.exists()
+            || folder.join("sets").is_symlink()
+        {
+            return Ok(());
+        }
+        let policies = orama_policy::load_dir(&folder).map_err(unreadable(&folder))?.policies;
+        let mut rules = policies.iter().flat_map(|policy| &policy.seccomp.allow);
+        match rules.any(|rule| rule.origin.set.as_deref() == Some(name)) {
+            true => Ok(()),
+            false => fs::remove_file(&ours).map_err(unwritable(&ours)),
+        }
     }
 
     /// A node gives a data folder to whichever service starts first, so sharing one could stop a service that ran before.
@@ -188,6 +212,10 @@ impl Shipment {
         tree: Tree<'_>,
         libraries: Option<Tree<'_>>,
     ) -> Result<Vec<(String, PathBuf)>, ShipError> {
+        if let Some(root) = policy.own_root() {
+            self.put_named(policy, tree)?;
+            return Ok(vec![(policy.name.clone(), self.put_own_root(policy, root, tree)?)]);
+        }
         let mut code = vec![(policy.binary.clone(), self.put_program(policy, tree)?)];
         code.extend(self.put_named(policy, tree)?);
         let trees = Vec::from_iter([tree].into_iter().chain(libraries));

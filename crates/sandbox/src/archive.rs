@@ -269,7 +269,7 @@ fn add_folder(tar: &mut Builder<impl Write>, folder: &File, path: &Path, depth: 
 }
 
 /// `fs::remove_dir_all` recurses as deep as the service has nested its folders, which could overflow the stack of PID 1.
-fn remove(path: &Path) -> Result<()> {
+pub(crate) fn remove(path: &Path) -> Result<()> {
     let top = match open_folder(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         opened => opened?,

@@ -7,6 +7,7 @@
 mod archive;
 mod cgroup;
 mod child;
+mod copies;
 mod datadir;
 mod elf;
 mod error;
@@ -25,6 +26,7 @@ mod watch;
 
 pub use archive::{Archive, GoOn};
 pub use cgroup::Cgroup;
+pub use copies::DataCopies;
 pub use datadir::write_private;
 pub use error::{PrepareError, SpawnError, Stage};
 pub use filter::{Answer, Filter};
@@ -32,6 +34,7 @@ pub use landlock::{Fence, Missing};
 pub use orama_policy::{Call, Policy, Variables};
 pub use prepare::{Preparation, Prepared, Step, Streams, prepare, prepare_in};
 pub use refusal::{Outcome, Refusal, Seen};
+pub use root::own::locate_in_root;
 pub use running::Running;
 pub use step_record::StepRecord;
 pub use watch::{Listener, SeccompData, Watcher};

@@ -8,7 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use orama_policy::{CgroupLimits, Common, Namespaces, Policy, Readiness, Rlimit, Variables};
+use orama_policy::{
+    CgroupLimits, Common, Namespaces, OwnRoot, Policy, ROOTS, Readiness, Rlimit, StepOptions, Variables,
+};
 use zeroize::Zeroizing;
 
 use crate::cgroup::Cgroup;
@@ -16,6 +18,7 @@ use crate::error::{PrepareError, SpawnError, Stage};
 use crate::filter::Filter;
 use crate::landlock::Fence;
 use crate::refusal::Outcome;
+use crate::root::own;
 use crate::running::Running;
 use crate::step_record::StepRecord;
 use crate::template::Template;
@@ -32,8 +35,9 @@ pub struct Prepared {
     pub(crate) fence: Fence,
     pub(crate) filter: Arc<Filter>,
     pub(crate) terms: Arc<Terms>,
-    pub(crate) binary: CString,
-    pub(crate) loader: Option<PathBuf>,
+    /// What may be executed and is not a mount of its own: loaders, and the programs of an own root.
+    pub(crate) programs: Vec<PathBuf>,
+    pub(crate) has_own_root: bool,
     pub(crate) argv: Vec<CString>,
     pub(crate) envp: Vec<CString>,
     steps: Vec<Step>,
@@ -50,11 +54,12 @@ pub struct Prepared {
     pub(crate) gid: u32,
 }
 
-/// One `[[prepare]]` step: a run of the service's binary with other arguments, in the same sandbox.
+/// One `[[prepare]]` step: a run of one of the service's programs in the same sandbox.
 #[derive(Clone)]
 pub struct Step {
     pub(crate) argv: Vec<CString>,
     unless_exists: Option<PathBuf>,
+    with_files: bool,
     record: StepRecord,
     stop_grace: Duration,
     pub timeout: Duration,
@@ -76,6 +81,7 @@ pub struct Preparation<'a> {
     cgroup: &'a str,
     command: Option<(&'a Path, Vec<String>)>,
     data: Option<&'a Path>,
+    root_folder: Option<&'a Path>,
     limits: bool,
     audit: bool,
     trace: bool,
@@ -103,6 +109,7 @@ impl<'a> Preparation<'a> {
             cgroup: &policy.name,
             command: None,
             data: None,
+            root_folder: None,
             limits: true,
             audit: false,
             trace: false,
@@ -132,6 +139,12 @@ impl<'a> Preparation<'a> {
     /// Writable paths are backed by directories of the same path below this one.
     pub fn data(mut self, below: &'a Path) -> Self {
         self.data = Some(below);
+        self
+    }
+
+    /// Takes the service's own root from this folder, and not from the image. Its path must have no links.
+    pub fn root_folder(mut self, folder: &'a Path) -> Self {
+        self.root_folder = Some(folder);
         self
     }
 
@@ -168,9 +181,14 @@ impl<'a> Preparation<'a> {
     pub fn prepare(&self) -> Result<Prepared, PrepareError> {
         let policy = self.policy;
         let binary_path = self.command.as_ref().map_or(policy.binary.as_path(), |(binary, _)| binary);
-        let loader = elf::loader(binary_path)?;
         let step_record = self.make_data_folders()?;
-        let view = self.view(binary_path, loader.as_deref())?;
+        let (view, programs) = match policy.own_root() {
+            Some(root) => self.view_of_own_root(root, binary_path)?,
+            None => {
+                let loader = elf::loader(binary_path)?;
+                (self.view(binary_path, loader.as_deref())?, Vec::from_iter(loader))
+            }
+        };
         let allowed = Arc::new(Filter::compile(&policy.seccomp)?);
         let fence = Fence::new(&policy.landlock)?;
         let place = root::binary_place(binary_path);
@@ -198,8 +216,8 @@ impl<'a> Preparation<'a> {
             template: Mutex::new(None),
             cgroup,
             fence,
-            binary: c_string("the binary", place.as_os_str().as_bytes())?,
-            loader,
+            programs,
+            has_own_root: policy.own_root().is_some(),
             argv: argv(&place, &arguments)?,
             envp: envp(policy, self.variables)?,
             steps: steps(policy, self.variables, self.data, &step_record)?,
@@ -251,6 +269,27 @@ impl Preparation<'_> {
         Ok(view)
     }
 
+    /// Also returns what may be executed in that root.
+    fn view_of_own_root(
+        &self,
+        root: &OwnRoot,
+        binary: &Path,
+    ) -> Result<(root::View, Vec<PathBuf>), PrepareError> {
+        let folder = self.root_folder.map_or_else(|| Path::new(ROOTS).join(&self.policy.name), PathBuf::from);
+        let mut programs =
+            Vec::from_iter(root.programs.iter().cloned().chain(own::usual_loaders(root, &folder)));
+        for program in self.policy.started_programs().map(PathBuf::as_path).chain([binary]) {
+            let missing =
+                |source| PrepareError::Binary { path: root::backing(Some(&folder), program), source };
+            programs.extend(elf::loader(&own::locate_in_root(&folder, program).map_err(missing)?)?);
+            programs.push(program.into());
+        }
+        let mut view = self.view(binary, None)?;
+        view.write_accounts(self.policy);
+        view.use_own_root(root, &folder)?;
+        Ok((view, programs))
+    }
+
     fn files(&self) -> Result<Vec<(PathBuf, Zeroizing<String>)>, PrepareError> {
         if self.policy.files.is_empty() {
             return Ok(Vec::new());
@@ -287,12 +326,17 @@ impl Prepared {
         self.step_record.forget().map_err(|error| {
             SpawnError::parent(Stage::WriteFile, Some("the record of prepare steps".into()), error)
         })?;
+        self.write_files()?;
+        spawn::on_spawner(move || spawn::start(self, &self.argv, streams))?
+    }
+
+    fn write_files(&self) -> Result<(), SpawnError> {
         for (path, text) in &self.files {
             datadir::write_private(path, (self.uid, self.gid), text.as_bytes()).map_err(|error| {
                 SpawnError::parent(Stage::WriteFile, Some(path.display().to_string()), error)
             })?;
         }
-        spawn::on_spawner(move || spawn::start(self, &self.argv, streams))?
+        Ok(())
     }
 
     /// The policy's `[[prepare]]` steps, in order: before each start those that are due are to be run to a
@@ -303,6 +347,9 @@ impl Prepared {
 
     /// Starts one step as [`Prepared::spawn`] starts the service.
     pub fn spawn_step(&self, step: &Step, stdout: OwnedFd, stderr: OwnedFd) -> Result<Running, SpawnError> {
+        if step.with_files {
+            self.write_files()?;
+        }
         let streams = Streams { stdin: None, stdout, stderr };
         spawn::on_spawner(move || spawn::start(self, &step.argv, streams))?
     }
@@ -366,19 +413,20 @@ fn steps(
     data: Option<&Path>,
     record: &StepRecord,
 ) -> Result<Vec<Step>, PrepareError> {
-    let step = |step: &orama_policy::Prepare| {
+    let step = |(step, options): (&orama_policy::Prepare, &StepOptions)| {
         let arguments: Vec<String> =
             step.args.iter().map(|template| policy.expand(template, variables)).collect();
         let unless_exists = step.unless_exists.as_ref().map(|template| policy.expand(template, variables));
         Ok(Step {
-            argv: argv(&policy.binary, &arguments)?,
+            argv: argv(&options.program, &arguments)?,
+            with_files: options.with_files,
             unless_exists: unless_exists.map(|path| root::backing(data, Path::new(&path))),
             record: record.clone(),
             stop_grace: policy.stop.grace,
             timeout: step.timeout,
         })
     };
-    policy.prepare.iter().map(step).collect()
+    policy.prepare.iter().zip(policy.step_options()).map(step).collect()
 }
 
 fn c_string(what: &'static str, bytes: &[u8]) -> Result<CString, PrepareError> {

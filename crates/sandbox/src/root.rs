@@ -2,8 +2,9 @@
 //! to be put on them. Everything is built here in the parent; the child only moves them into place.
 
 mod imitation;
+pub(crate) mod own;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString};
 use std::fs;
 use std::io::{self, Write as _};
@@ -36,6 +37,7 @@ const PUBLIC_ETC: [&str; 7] = [
 /// Where a node's agent keeps those of them that change while services run. They are links on a node: a service that is shown
 /// the folder sees the new file, and one that is shown the file would see the old one for ever.
 const LIVE_ETC: &str = "/run/orama/names";
+const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 /// Where a dynamic program's loader and libraries lie.
 const LIBRARIES: [&str; 5] = ["/lib", "/lib64", "/usr/lib", "/usr/lib64", "/etc/ld.so.cache"];
 /// The root holds directories and empty files only; this bounds a slip, in bytes.
@@ -83,8 +85,10 @@ pub(crate) struct Shown {
 pub(crate) struct View {
     shown: Vec<Shown>,
     links: Vec<(PathBuf, PathBuf)>,
-    /// The text of /etc/hosts, where this machine's is not shown.
-    hosts: Option<String>,
+    /// Directories that exist even if nothing is shown in them.
+    folders: Vec<PathBuf>,
+    /// The files of /etc that the sandbox writes itself, with their texts.
+    written: BTreeMap<&'static str, String>,
     devices: Vec<Device>,
     tmp_options: [(&'static CStr, CString); 5],
     notify: bool,
@@ -103,7 +107,8 @@ impl View {
         let mut view = View {
             shown: Vec::new(),
             links: Vec::new(),
-            hosts: None,
+            folders: Vec::new(),
+            written: BTreeMap::new(),
             devices: spec.filesystem.devices.clone(),
             tmp_options: tmp_options(spec),
             notify: matches!(spec.readiness, Readiness::Notify { .. }),
@@ -156,6 +161,16 @@ impl View {
         Ok(())
     }
 
+    /// Replaces this machine's users and groups with root and the service, in the form of an image.
+    pub(crate) fn write_accounts(&mut self, Spec { name, uid, gid, .. }: &Spec) {
+        let passwd = format!("root:x:0:0:root:/:/\n{name}:x:{uid}:{gid}:{name}:/:/\n");
+        for (path, text) in [("/etc/passwd", passwd), ("/etc/group", format!("root:x:0:\n{name}:x:{gid}:\n"))]
+        {
+            self.shown.retain(|shown| shown.path != Path::new(path));
+            self.written.insert(path, text);
+        }
+    }
+
     /// Device and inode of everything shown: when they are the same, a start may show the same mounts.
     pub(crate) fn objects(&self) -> Result<Vec<(u64, u64)>, SpawnError> {
         let of = |shown: &Shown| match stat(&shown.source) {
@@ -176,8 +191,11 @@ impl View {
         for name in ["proc", "dev", "tmp"] {
             directories(root.as_fd(), Path::new(name)).map_err(skeleton)?;
         }
-        if let Some(text) = &self.hosts {
-            write_hosts(root.as_fd(), text).map_err(skeleton)?;
+        for path in &self.folders {
+            directories(root.as_fd(), relative(path)).map_err(skeleton)?;
+        }
+        for (path, text) in &self.written {
+            write_in_etc(root.as_fd(), Path::new(path), text).map_err(skeleton)?;
         }
         let mut mounts = Vec::with_capacity(self.shown.len() + 1);
         let mut rights = Vec::with_capacity(self.shown.len() + 1);
@@ -315,10 +333,10 @@ fn notify_socket(root: BorrowedFd<'_>) -> io::Result<OwnedFd> {
     Ok(socket)
 }
 
-fn write_hosts(root: BorrowedFd<'_>, text: &str) -> io::Result<()> {
+fn write_in_etc(root: BorrowedFd<'_>, path: &Path, text: &str) -> io::Result<()> {
     directories(root, Path::new("etc"))?;
     let mode = Mode::from_bits_truncate(0o444);
-    let file = openat(root, "etc/hosts", OFlag::O_CREAT | OFlag::O_CLOEXEC | OFlag::O_WRONLY, mode)?;
+    let file = openat(root, relative(path), OFlag::O_CREAT | OFlag::O_CLOEXEC | OFlag::O_WRONLY, mode)?;
     nix::sys::stat::fchmod(&file, mode)?;
     fs::File::from(file).write_all(text.as_bytes())
 }

@@ -7,6 +7,7 @@ use std::ffi::{CString, c_char, c_void};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -82,11 +83,11 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
     }
     let template = template.as_ref().ok_or_else(nothing)?;
     let tmp = prepared.view.build_tmp()?;
-    let loader = open_loader(prepared)?;
-    let loader = loader.iter().map(|loader| (loader.as_fd(), Rights::Execute, true));
+    let programs = open_programs(prepared, template)?;
+    let programs = programs.iter().map(|(program, is_file)| (program.as_fd(), Rights::Execute, *is_file));
     let domain = prepared
         .fence
-        .build(template.root.rights(&tmp).chain(loader))
+        .build(template.root.rights(&tmp).chain(programs))
         .map_err(|source| SpawnError::parent(Stage::BuildDomain, None, source))?;
     let notify = template.root.notify.as_ref().map(fresh).transpose();
     let notify = notify.map_err(|source| SpawnError::parent(Stage::Streams, None, source))?;
@@ -101,6 +102,7 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
     let [stdin, stdout, stderr] = stdio;
     let stdio = [stdin.map_err(streams)?, stdout.map_err(streams)?, stderr.map_err(streams)?];
 
+    let binary = argv.first().ok_or_else(nothing)?;
     let argv = pointers(argv);
     let envp = pointers(&prepared.envp);
     let report = Report::default();
@@ -122,7 +124,7 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
         filter: prepared.filter.fprog(),
         filter_flags: listener_flags(),
         ticket: prepared.filter.ticket(),
-        binary: &prepared.binary,
+        binary,
         argv: argv.as_ptr(),
         envp: envp.as_ptr(),
         report: &report,
@@ -143,18 +145,25 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
             // It has ended: reap it. Its exit status says no more than the report.
             let _status = running.wait_blocking();
             let stage = Stage::from_number(report.stage.load(Ordering::Relaxed));
-            let object = prepared.object(stage, report.index.load(Ordering::Relaxed) as usize);
+            let object = prepared.object(stage, binary, report.index.load(Ordering::Relaxed) as usize);
             Err(SpawnError::parent(stage, object, io::Error::from_raw_os_error(errno)))
         }
     }
 }
 
-/// The dynamic loader, which Landlock knows by its inode. Opened each time: libraries are updated on machines that are no
-/// nodes.
-fn open_loader(prepared: &Prepared) -> Result<Option<OwnedFd>, SpawnError> {
-    let Some(path) = &prepared.loader else { return Ok(None) };
-    let failed = |source| SpawnError::parent(Stage::ShowPath, Some(path.display().to_string()), source);
-    sys::open_path(path, false).map(Some).map_err(failed)
+/// Opens what may be executed, which Landlock knows by its inode, and says of each whether it is a file.
+/// This happens at each start, since libraries are updated on machines that are not nodes.
+fn open_programs(prepared: &Prepared, template: &Template) -> Result<Vec<(File, bool)>, SpawnError> {
+    let open = |path: &Path| -> io::Result<(File, bool)> {
+        let program = File::from(match prepared.has_own_root {
+            true => sys::open_in_root(template.root.root.as_fd(), path)?,
+            false => sys::open_path(path, false)?,
+        });
+        program.metadata().map(|metadata| (program, metadata.is_file()))
+    };
+    let failed =
+        |path: &Path, source| SpawnError::parent(Stage::ShowPath, Some(path.display().to_string()), source);
+    prepared.programs.iter().map(|path| open(path).map_err(|source| failed(path, source))).collect()
 }
 
 /// With SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV where the kernel has it (Linux 5.19): a call that the watcher has
@@ -220,10 +229,10 @@ fn emptied(cgroup: &Cgroup) -> io::Result<bool> {
 
 impl Prepared {
     /// What the child was at, in words.
-    fn object(&self, stage: Stage, index: usize) -> Option<String> {
+    fn object(&self, stage: Stage, binary: &CString, index: usize) -> Option<String> {
         match stage {
             Stage::WorkDir => Some(self.work_dir.to_string_lossy().into_owned()),
-            Stage::Exec => Some(self.binary.to_string_lossy().into_owned()),
+            Stage::Exec => Some(binary.to_string_lossy().into_owned()),
             Stage::Rlimit => {
                 self.rlimits.get(index).map(|(resource, limit)| rlimit_field(*resource, limit.rlim_max))
             }

@@ -78,7 +78,7 @@ impl StepRecord {
             fs::rename(folder, &aside)?;
             // Only within one run is it certain that nothing else has written there.
             if is_of_this_run {
-                fs::remove_dir_all(&aside)?;
+                crate::archive::remove(&aside)?;
             }
         }
         Ok(())

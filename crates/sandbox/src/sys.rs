@@ -148,6 +148,16 @@ pub(crate) fn open_path(path: &Path, strict: bool) -> io::Result<OwnedFd> {
     open_how(None, path, flags, if strict { RESOLVE_NO_SYMLINKS | RESOLVE_NO_MAGICLINKS } else { 0 })
 }
 
+/// Opens a path as a process would whose root is `root`, so that no link leads out of it.
+pub(crate) fn open_in_root(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
+    /// The kernel asks for another try if anything on the machine was renamed or mounted meanwhile.
+    const TRIES: usize = 32;
+    let flags = (libc::O_PATH | libc::O_CLOEXEC) as u64;
+    let open = || open_how(Some(root), path, flags, libc::RESOLVE_IN_ROOT | RESOLVE_NO_MAGICLINKS);
+    let has_raced = |error: &io::Error| error.raw_os_error() == Some(libc::EAGAIN);
+    (1..TRIES).map(|_| open()).find(|opened| !opened.as_ref().is_err_and(has_raced)).unwrap_or_else(open)
+}
+
 /// A directory by one name below another; symlinks are refused.
 pub(crate) fn open_dir_at(dir: BorrowedFd<'_>, name: &Path) -> io::Result<OwnedFd> {
     let flags = (libc::O_RDONLY | libc::O_DIRECTORY | libc::O_CLOEXEC) as u64;

@@ -5,6 +5,8 @@
 mod grants;
 #[path = "host_sandbox/limits.rs"]
 mod limits;
+#[path = "host_sandbox/own_root.rs"]
+mod own_root;
 #[path = "host_sandbox/rig.rs"]
 mod rig;
 #[path = "host_sandbox/starting.rs"]

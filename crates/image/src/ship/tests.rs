@@ -221,3 +221,72 @@ fn what_a_node_must_not_have_or_could_not_start_is_refused_by_name() {
     check("service/mine.toml:6:", &|place| place.profile("/usr/bin/mine", "argumnets = []"));
     check("it has no profile", &|place| fs::remove_file(place.at("service/mine.toml")).unwrap());
 }
+
+/// The service `mine` is a shell in a root of its own, which is reached through an absolute link.
+fn with_own_root() -> Place {
+    let place = Place::new();
+    place.copy("/usr/bin/true", "service/root/usr/bin/dash");
+    place.copy("/lib64/ld-linux-x86-64.so.2", "service/root/lib64/ld-linux-x86-64.so.2");
+    place.write("service/root/lib/libc.so.6", "");
+    place.link("/usr/bin/dash", "service/root/bin/sh");
+    place.write(
+        "service/root/var/lib/dpkg/status",
+        "Package: dash\nStatus: install ok installed\nVersion: 1\n",
+    );
+    for hidden in ["service/root/sbin/su", "service/root/etc/passwd", "service/root/tmp/left"] {
+        place.write(hidden, "");
+        set_mode(&place.at(hidden), 0o4755).unwrap();
+    }
+    place.profile("/bin/sh", "root.omit = ['/sbin']");
+    place
+}
+
+#[test]
+fn an_own_root_keeps_its_shell_and_links_and_adds_nothing_to_the_os() {
+    let place = with_own_root();
+    let shipment = place.ship(None).unwrap();
+    assert_eq!(fs::read_link(place.at("root/.roots/mine/bin/sh")).unwrap(), Path::new("/usr/bin/dash"));
+    assert!(shipment.paths.iter().all(|path| path.starts_with("/.roots") || path.starts_with(POLICIES)));
+    assert!(
+        ["sbin", "etc/passwd", "tmp"].iter().all(|path| !place.at("root/.roots/mine").join(path).exists())
+    );
+    assert!(shipment.components.contains(&sbom::debian_package("dash", "1").with_source("")));
+}
+
+#[test]
+fn a_bad_own_root_is_refused_by_name() {
+    let check = |expected: &str, spoil: &dyn Fn(&Place)| {
+        let place = with_own_root();
+        spoil(&place);
+        let said = place.ship(None).unwrap_err().to_string();
+        assert!(said.contains(expected), "{said}");
+    };
+    check("sbin/su: it is setuid", &|it| it.profile("/bin/sh", "root = {}"));
+    check("bin/out: this link leads out", &|it| it.link("../../mine.toml", "service/root/bin/out"));
+    check("x86-64.so.2: mine needs it", &|it| it.profile("/bin/sh", "root.omit = ['/sbin', '/lib64']"));
+    check("/bin/sh: mine needs it", &|it| fs::remove_file(it.at("service/root/usr/bin/dash")).unwrap());
+    check("/bin/sh: it is not an executable ELF", &|it| it.write("service/root/usr/bin/dash", "#!/bin/true"));
+    check("it needs libc.so.6", &|it| it.profile("/bin/sh", "root.omit = ['/sbin', '/lib']"));
+    check("bin/sh: it is a link", &|it| it.profile("/bin/sh", "root.omit = ['/sbin', '/bin/sh/below']"));
+    check("service/out: it is a link", &|it| {
+        it.link("../root", "service/out");
+        it.profile("/bin/sh", "root.folder = 'out'");
+        fs::remove_dir_all(it.at("service/root")).unwrap();
+    });
+    check("but no folder", &|it| fs::remove_dir_all(it.at("service/root")).unwrap());
+    check("files are \"/large\" (1024 MiB)", &|it| {
+        fs::File::create(it.at("service/root/large")).unwrap().set_len(1 << 30).unwrap();
+    });
+}
+
+#[test]
+fn a_set_of_the_users_keeps_its_meaning_when_the_image_gains_one_of_that_name() {
+    let (place, own) = (Place::new(), "version = 1\nname = 'daemon'\ndescription = ''\nallow = []\n");
+    place.write(
+        "root/etc/orama/policies/sets/daemon.toml",
+        include_str!("../../../../policies/sets/daemon.toml"),
+    );
+    place.write("service/sets/daemon.toml", own);
+    place.ship(None).unwrap();
+    assert_eq!(fs::read_to_string(place.at("root/etc/orama/policies/sets/daemon.toml")).unwrap(), own);
+}

@@ -9,14 +9,15 @@ use std::path::{Component, Path, PathBuf};
 use super::{ShipError, refused, unreadable};
 use crate::{profiles, sbom};
 
-pub const INTERPRETER: &str = "it is a shell or an interpreter, which no node may have; remove it";
+pub const INTERPRETER: &str =
+    "it is a shell or an interpreter, which no node may have; remove it, or give the service a [root]";
 /// Most files and folders in a service's folder.
-const ENTRIES_LIMIT: usize = 100_000;
+pub(super) const ENTRIES_LIMIT: usize = 100_000;
 /// Most links on the way to one file, as in Linux.
 const LINKS_LIMIT: u32 = 40;
 /// Deepest path in an image, in components. It ends a walk through a link to a folder above.
 const DEPTH_LIMIT: usize = 32;
-const CONTROL_LIMIT_BYTES: u64 = 1 << 20;
+const CONTROL_LIMIT_BYTES: u64 = 16 << 20;
 /// Debian's tzdata links to it. Nodes run on UTC and have none.
 const LOCAL_TIME: &str = "/etc/localtime";
 const SET_ID: u32 = 0o6000;
@@ -26,7 +27,7 @@ pub struct Tree<'a>(pub &'a Path);
 
 impl Tree<'_> {
     /// Where the file or folder with this path in the tree is on this machine.
-    fn find(self, path: &Path) -> Result<Option<PathBuf>, ShipError> {
+    pub(super) fn find(self, path: &Path) -> Result<Option<PathBuf>, ShipError> {
         Ok(self.follow(PathBuf::new(), path, &mut 0)?.map(|inside| self.0.join(inside)))
     }
 
@@ -112,9 +113,13 @@ impl Tree<'_> {
     }
 
     /// All files and links but folders, in order. Refuses a tree with a shell or a set-id file, needed or not.
-    pub fn inspect(self) -> Result<Vec<PathBuf>, ShipError> {
+    /// The folders of own roots are skipped.
+    pub fn inspect(self, roots: &[PathBuf]) -> Result<Vec<PathBuf>, ShipError> {
         let (mut files, mut open, mut seen) = (Vec::new(), entries(self.0)?, 0);
         while let Some(path) = open.pop() {
+            if roots.contains(&path) {
+                continue;
+            }
             seen += 1;
             if seen > ENTRIES_LIMIT {
                 return Err(refused(self.0, format!("it has more than {ENTRIES_LIMIT} files")));
@@ -135,17 +140,27 @@ impl Tree<'_> {
 
     /// The package that `dpkg-deb --raw-extract` unpacked here.
     pub fn debian_package(self) -> Option<sbom::Component> {
-        let control = self.file(Path::new("DEBIAN/control")).ok()??;
-        let control = orama_files::read_text(&control, CONTROL_LIMIT_BYTES).ok()?;
-        let field = |key: &str| control.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
-        Some(
-            sbom::debian_package(field("Package:")?, field("Version:")?)
-                .with_source(field("Source:").unwrap_or_default()),
-        )
+        package(&self.control("DEBIAN/control")?)
+    }
+
+    /// The packages that dpkg has installed in this root.
+    pub(super) fn installed_packages(self) -> Vec<sbom::Component> {
+        let status = self.control("var/lib/dpkg/status").unwrap_or_default();
+        status.split("\n\n").filter(|entry| entry.contains(" ok installed")).filter_map(package).collect()
+    }
+
+    fn control(self, path: &str) -> Option<String> {
+        orama_files::read_text(&self.file(Path::new(path)).ok()??, CONTROL_LIMIT_BYTES).ok()
     }
 }
 
-fn entries(folder: &Path) -> Result<Vec<PathBuf>, ShipError> {
+fn package(control: &str) -> Option<sbom::Component> {
+    let field = |key: &str| control.lines().find_map(|line| line.strip_prefix(key)).map(str::trim);
+    let package = sbom::debian_package(field("Package:")?, field("Version:")?);
+    Some(package.with_source(field("Source:").unwrap_or_default()))
+}
+
+pub(super) fn entries(folder: &Path) -> Result<Vec<PathBuf>, ShipError> {
     let listed = fs::read_dir(folder).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> = listed.map_err(unreadable(folder))?;
     paths.sort();
@@ -153,7 +168,7 @@ fn entries(folder: &Path) -> Result<Vec<PathBuf>, ShipError> {
 }
 
 /// Refuses what no image may hold.
-pub fn plain_file(path: &Path) -> Result<fs::Metadata, ShipError> {
+pub(super) fn unprivileged_file(path: &Path) -> Result<fs::Metadata, ShipError> {
     let file = fs::metadata(path).map_err(unreadable(path))?;
     if !file.is_file() {
         return Err(refused(path, "it is not a regular file; remove it"));
@@ -161,6 +176,12 @@ pub fn plain_file(path: &Path) -> Result<fs::Metadata, ShipError> {
     if file.permissions().mode() & SET_ID != 0 {
         return Err(refused(path, "it is setuid or setgid; remove it, or run `chmod ug-s` on it"));
     }
+    Ok(file)
+}
+
+/// Also refuses a shell or an interpreter, which only a service's own root may hold.
+pub fn plain_file(path: &Path) -> Result<fs::Metadata, ShipError> {
+    let file = unprivileged_file(path)?;
     let is_named_so = orama_policy::is_interpreter(&profiles::program_name(path));
     if is_named_so && (file.permissions().mode() & 0o111 != 0 || crate::elf::is_elf(path).unwrap_or(false)) {
         return Err(refused(path, INTERPRETER));

@@ -7,14 +7,13 @@ use std::path::{Path, PathBuf};
 
 use orama_policy::{Spec, Variables};
 
-use super::{Shown, View, is_library};
+use super::{CA_BUNDLE, Shown, View, is_library};
 use crate::elf;
 use crate::error::PrepareError;
 use crate::landlock::Rights;
 
 /// A node lacks these, or has other contents in them.
 const DIFFERENT: [&str; 4] = ["/etc/hosts", "/etc/localtime", "/etc/nsswitch.conf", "/etc/ssl/certs"];
-const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 const OPENSSL_LINKS: [(&str, &str); 2] =
     [("/usr/lib/ssl/cert.pem", CA_BUNDLE), ("/usr/lib/ssl/certs", "/etc/ssl/certs")];
 /// Where distributions keep libraries.
@@ -49,8 +48,9 @@ impl View {
         });
         let others = fs::read_to_string("/etc/hosts").ok().filter(|text| text.len() <= HOSTS_LIMIT_BYTES);
         let (address, name, others) = (&variables.wg_ip, &spec.hostname, others.unwrap_or_default());
-        self.hosts =
-            Some(format!("127.0.0.1 localhost\n{address} {name}\n{address} node.orama.internal\n{others}"));
+        let hosts = format!("127.0.0.1 localhost\n{address} {name}\n{address} node.orama.internal\n{others}");
+        self.written.insert("/etc/hosts", hosts);
+        self.write_accounts(spec);
         self.show_once(Path::new(CA_BUNDLE), Rights::Read)?;
         if let Some(loader) = loader {
             self.links

@@ -1,5 +1,6 @@
 //! Builds a policy around the probe, starts it and collects what it says.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Read;
@@ -12,10 +13,15 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
 use orama_policy::{Policy, Sets};
-use orama_sandbox::{PrepareError, Prepared, Refusal, Running, Variables, Watcher, prepare_in};
+use orama_sandbox::{Preparation, PrepareError, Prepared, Refusal, Running, Variables, Watcher};
 
 /// Longest life of a probe in a test.
 const PATIENCE: Duration = Duration::from_secs(20);
+
+thread_local! {
+    /// Gives each rig of this test a root of its own, and every set that the examples use.
+    pub static HAS_OWN_ROOT: Cell<bool> = const { Cell::new(false) };
+}
 
 /// One service: its own folder, uid, name and cgroup, gone when dropped.
 pub struct Rig {
@@ -116,6 +122,14 @@ impl Rig {
             tmp = self.tmp_bytes,
             seccomp = self.seccomp,
         );
+        let text = match HAS_OWN_ROOT.get() {
+            true => {
+                text.replace(&format!("readable = {:?}", self.readable), "")
+                    .replace("\"files\"]", "\"files\", \"daemon\", \"workers\", \"runtime\"]")
+                    + "[root]\nprograms = ['/bin']\nomit = ['/etc/shadow']"
+            }
+            false => text,
+        };
         let sets = Sets::builtin();
         Policy::parse("test", &text, &sets).unwrap_or_else(|error| panic!("{error}\n{text}"))
     }
@@ -126,8 +140,30 @@ impl Rig {
             wg_ip: "10.0.0.7".parse().expect("address"),
             joins: None,
         };
-        self.prepared = Some(prepare_in(&cgroup_base(), &self.policy(args), &variables)?);
+        let (policy, base, root) = (self.policy(args), cgroup_base(), self.folder.join("root"));
+        if HAS_OWN_ROOT.get() && !root.exists() {
+            self.make_root(&root).expect("make the root");
+        }
+        self.prepared = Some(Preparation::new(&policy, &variables).base(&base).root_folder(&root).prepare()?);
         Ok(())
+    }
+
+    /// The root has the probe with its libraries, and links to things of this machine that must stay hidden.
+    fn make_root(&self, root: &Path) -> std::io::Result<()> {
+        let inside = |path: &Path| root.join(path.strip_prefix("/").expect("an absolute path"));
+        let libraries =
+            ["libc.so.6", "libgcc_s.so.1"].map(|name| Path::new("/usr/lib/x86_64-linux-gnu").join(name));
+        let others =
+            ["/lib64/ld-linux-x86-64.so.2", "/bin/true", "/usr/bin/false", "/etc/passwd"].map(PathBuf::from);
+        for file in libraries.iter().chain(&others).chain([&self.folder.join("probe")]) {
+            fs::create_dir_all(inside(file).with_file_name(""))?;
+            fs::copy(file, inside(file))?;
+        }
+        self.readable.iter().try_for_each(|folder| fs::create_dir_all(inside(folder)))?;
+        fs::write(root.join("etc/shadow"), "")?;
+        [("/root", "usr/out"), ("../../../../../../root", "up"), ("/sys", "sys"), ("/run", "run")]
+            .iter()
+            .try_for_each(|(target, link)| std::os::unix::fs::symlink(target, root.join(link)))
     }
 
     pub fn prepared(&self) -> &Prepared {
