@@ -165,7 +165,6 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .app_data(web::Data::new(gate))
         .app_data(web::Data::new(status::Last::default()))
         .app_data(web::Data::new(list::LastList::default()))
-        .app_data(web::Data::new(files::OneAtATime::default()))
         .app_data(json_body(BODY_LIMIT_BYTES))
         .app_data(web::QueryConfig::default().error_handler(|error, _| {
             let answer = refuse(400, format!("query string: {error}"));

@@ -51,6 +51,7 @@ struct Inner {
     services: Mutex<BTreeMap<String, ServiceStatus>>,
     runs: Mutex<BTreeMap<String, Run>>,
     refusals: RefusalBook,
+    data_folders: tokio::sync::Mutex<()>,
     tasks: orama_runtime::Tasks,
 }
 
@@ -153,6 +154,7 @@ impl Default for Facts {
             profiles: watch::Sender::default(),
             services: Mutex::default(),
             runs: Mutex::default(),
+            data_folders: tokio::sync::Mutex::default(),
             refusals: RefusalBook::new(tasks.clone()),
             tasks,
         }))
@@ -163,6 +165,11 @@ impl Facts {
     /// The agent's supervised loops, other than actors.
     pub fn tasks(&self) -> &orama_runtime::Tasks {
         &self.0.tasks
+    }
+
+    /// The lock that is held while a service's data folder is copied, replaced or moved.
+    pub fn data_folders(&self) -> &tokio::sync::Mutex<()> {
+        &self.0.data_folders
     }
 
     /// Follows changes: the API starts to listen when identity and token are there.

@@ -80,7 +80,11 @@ pub fn of_service(
         Some(name) => {
             Err(LaunchFailure(format!("it waits for the secret of {name} from a control-plane node")))
         }
-        None => Ok(common),
+        None => {
+            let values = facts.active(&policy.name).map(|active| active.credentials).unwrap_or_default();
+            let common = common.with_credentials(policy, |name| values.get(name));
+            common.map_err(|why| LaunchFailure(format!("{why}; see `orama service credential --help`")))
+        }
     }
 }
 

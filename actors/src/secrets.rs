@@ -2,6 +2,7 @@
 //! restarts the services whose secrets changed. It reads the keyring for each message, and keeps no secret between them.
 //! `orama_config::grant` decides which grant is taken, and `secrets/machine.rs` what to ask for.
 
+mod credentials;
 mod machine;
 mod peers;
 mod restart;
@@ -256,6 +257,7 @@ impl Actor for SecretsActor {
 
     fn started(&mut self, context: &mut Self::Context) {
         context.spawn(wrap_future(restart::follow(self.facts.clone(), self.services.clone())));
+        context.spawn(wrap_future(credentials::follow(self.facts.clone())));
         context.spawn(wrap_future(peers::reconcile(self.facts.clone(), self.pause)));
     }
 }

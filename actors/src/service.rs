@@ -77,7 +77,7 @@ pub struct ServiceActor {
     crashes: Vec<Duration>,
     /// Listens to what the child says of itself, when its policy has such a socket.
     hearing: Option<SpawnHandle>,
-    /// The last `STATUS=` of this run.
+    /// The last `STATUS=` of this run, or the result of a job's last run.
     message: String,
     /// The limits that the running service has hit.
     walls: Vec<Wall>,
@@ -200,10 +200,12 @@ impl ServiceActor {
         let is_between = match self.state.phase {
             Phase::Waiting | Phase::Backoff | Phase::Stopped | Phase::Failed => true,
             Phase::Stopping => matches!(event, Event::Exited(_) | Event::StepDone | Event::SpawnFailed(_)),
-            Phase::Preparing | Phase::Starting | Phase::Running => false,
+            Phase::Running => self.state.is_idle() && matches!(event, Event::Restart(_)),
+            Phase::Preparing | Phase::Starting => false,
         };
         if is_between && let Some(policy) = self.links.facts.policy(&self.plan.name) {
             self.plan = Arc::new(ServicePlan::from_policy(&policy));
+            self.state.job = policy.job();
             self.links.facts.refusals().explain_by(policy);
         }
     }
@@ -256,7 +258,9 @@ impl ServiceActor {
         if let Some(hearing) = self.hearing.take() {
             context.cancel_future(hearing);
         }
-        self.message.clear();
+        if self.state.job.is_none() {
+            self.message.clear();
+        }
         self.missed = self.unhealthy_dependencies();
         let (launch, plan) = (self.launch.clone(), Arc::clone(&self.plan));
         let facts = self.links.facts.clone();
@@ -325,6 +329,10 @@ impl Actor for ServiceActor {
                 {
                     self.apply(Event::Unready(why.to_owned()), context);
                 }
+            }
+            // A job that was between two runs has lost its timer.
+            None if previous.is_some_and(|it| it.healthy && it.pid.is_none()) => {
+                self.apply(Event::Start, context)
             }
             None => self.publish(),
         }

@@ -19,9 +19,11 @@ use crate::service::launch::LaunchThread;
 use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan, log};
 use crate::supervise::{GaveUp, INTENSITY, Link, Outlet, RestartBook, supervise};
 
+mod aside;
 pub mod order;
 mod stop;
 
+pub use aside::follow_data_commands;
 use order::Node;
 
 /// The one service that runs before the volume is open: other nodes wait for the shares that it keeps, which are in the

@@ -19,6 +19,7 @@ use std::time::Duration;
 use actix::{Actor, ActorFutureExt, AsyncContext, AtomicResponse, Context, Handler, Message, WrapFuture};
 use futures_util::stream::{Stream, unfold};
 use orama_config::network::UplinkConfig;
+use orama_protocol::agent::ServiceState;
 use orama_protocol::peers::is_heard;
 use orama_protocol::profiles::ProfileChange;
 use tokio::sync::watch;
@@ -38,7 +39,7 @@ use crate::facts::Facts;
 use crate::lifecycle::Load;
 use crate::lifecycle::machine::Phase;
 use crate::ports::{BootPartition, Console, Uplink};
-use crate::services::ServicesActor;
+use crate::services::{ServicesActor, StartService};
 use crate::supervise::{Link, lock};
 use crate::wg::{GetWireguard, WgActor};
 
@@ -105,6 +106,7 @@ impl State {
             }
             for profile in &mut machine.profiles {
                 profile.load(self.files.load(&profile_file(profile.name())));
+                profile.take_first_credentials(&latest);
                 facts.set_active(profile.active.clone());
             }
         });
@@ -122,7 +124,14 @@ impl State {
 /// The latest settings, and this node's id.
 fn inputs(facts: &Facts) -> (Latest, String) {
     let node_id = facts.variables().map(|variables| variables.node_id).unwrap_or_default();
-    (Latest::of(facts.statements().statement(Latest::KIND)), node_id)
+    let statement = facts.statements().statement(Latest::KIND);
+    let mut fetched =
+        statement.as_ref().map(|it| facts.secrets().fetched_credentials(it)).unwrap_or_default();
+    let mut latest = Latest::of(statement);
+    for (service, values) in latest.credentials.iter_mut().filter(|(_, values)| values.is_none()) {
+        *values = fetched.remove(service);
+    }
+    (latest, node_id)
 }
 
 /// One `message` now and one after each change, each held back until the volume is ready.
@@ -228,6 +237,17 @@ impl Setup {
         failure.is_none()
     }
 
+    /// Also starts a service that has failed for lack of them.
+    fn publish_credentials(&self, ProfileReport { service, stored, .. }: &ProfileReport) {
+        let state = || self.facts.services().get(service).map(|status| status.state);
+        if self.facts.set_credentials(service, &stored.credentials)
+            && matches!(state(), Some(ServiceState::Backoff | ServiceState::Failed))
+        {
+            // If this message is lost, the service's next try starts it.
+            let _ = self.services.tell(StartService { name: service.clone() });
+        }
+    }
+
     async fn report_profile(
         &self,
         ProfileReport { service, stored, sequence, change, detail }: ProfileReport,
@@ -266,6 +286,7 @@ impl Actor for SettingsActor {
     fn started(&mut self, context: &mut Self::Context) {
         let facts = &self.setup.facts;
         context.add_message_stream(on_change(facts, facts.statements().changes(), Reconcile));
+        context.add_message_stream(on_change(facts, facts.secrets().0.credentials.subscribe(), Reconcile));
         context.add_message_stream(on_change(facts, facts.watch_machines(), Place));
         context.spawn(Rc::clone(&self.setup).alternate_while_locked().into_actor(self));
     }
@@ -308,6 +329,7 @@ impl Handler<Reconcile> for SettingsActor {
             setup.state.step(|machine| machine.step(&latest, &node_id, is_worker, &setup.runs.borrow()));
         plan.settings.into_iter().for_each(|settings| setup.facts.set_settings(settings));
         setup.changes.send_replace(plan.changes);
+        plan.profiles.iter().for_each(|report| setup.publish_credentials(report));
         let reported = async move {
             let mut is_stored = true;
             // The volume may have been closed during a trial. Its mount point must stay empty.

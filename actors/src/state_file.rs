@@ -37,7 +37,7 @@ impl<T: Serialize + DeserializeOwned, Name: AsRef<str>> StateFile<T, Name> {
     }
 
     pub fn write(&self, volume_root: &Path, value: &T) -> Result<(), VaultError> {
-        let text = serde_json::to_vec(value).expect("plain data is JSON");
+        let text = zeroize::Zeroizing::new(serde_json::to_vec(value).expect("plain data is JSON"));
         write_atomically(&path(volume_root, self.name.as_ref()), &text, 0o600)
     }
 }

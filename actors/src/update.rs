@@ -409,7 +409,8 @@ fn is_failing(service: &ServiceStatus) -> bool {
 }
 
 fn is_steady(service: &ServiceStatus) -> bool {
-    service.uptime_seconds.is_some_and(|seconds| seconds >= STEADY_SECONDS)
+    let is_idle_job = service.healthy && service.pid.is_none() && !service.message.is_empty();
+    is_idle_job || service.uptime_seconds.is_some_and(|seconds| seconds >= STEADY_SECONDS)
 }
 
 fn ran_steadily(service: &ServiceStatus) -> bool {

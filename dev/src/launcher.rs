@@ -41,6 +41,9 @@ impl Unconfined {
     ) -> Result<Option<Box<dyn Child>>, Failure> {
         let shipped = || self.policies.iter().find(|policy| policy.name == service).cloned();
         let policy = self.facts.policy(service).or_else(shipped).ok_or("the service has no profile")?;
+        if policy.own_root().is_some() {
+            return Err("a service with [root] needs a sandbox; use `orama dev up --image`".into());
+        }
         let variables = self.facts.variables().ok_or("the node has no name yet")?;
         let expand = |template| policy.expand(template, &variables);
         policy.filesystem.writable.iter().try_for_each(|path| std::fs::create_dir_all(self.here(path)))?;
@@ -53,7 +56,9 @@ impl Unconfined {
             Some(step) => step.args.iter().map(expand).collect(),
             None => policy.expand_args(&variables),
         };
-        if step.is_none() && !policy.files.is_empty() {
+        let needs_files =
+            step.is_none_or(|step| policy.step_options().get(step).is_some_and(|it| it.with_files));
+        if needs_files && !policy.files.is_empty() {
             let common = orama_actors::secrets::of_service(&self.facts, &self.volume, &policy, vec![])?;
             for (path, text) in policy.expand_files(&variables, &common) {
                 std::fs::create_dir_all(self.here(path.with_file_name("")))?;

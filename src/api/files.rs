@@ -14,19 +14,12 @@ use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::{Node, refuse};
 
-/// A step may hold one of the API's few blocking threads for minutes.
-#[derive(Default)]
-pub struct OneAtATime(tokio::sync::Mutex<()>);
-
-pub async fn files(
-    node: web::Data<Node>,
-    turn: web::Data<OneAtATime>,
-    query: web::Query<FilesQuery>,
-    piece: web::Bytes,
-) -> HttpResponse {
+pub async fn files(node: web::Data<Node>, query: web::Query<FilesQuery>, piece: web::Bytes) -> HttpResponse {
     // To its end, whoever hangs up: a service that was stopped must be started again.
     let step = orama_runtime::spawn("service-files", async move {
-        let _turn = turn.0.try_lock().map_err(|_| Error::other("another copy is being made; try again"))?;
+        // The lock also keeps steps, which may take minutes, from using up the API's few blocking threads.
+        let turn = node.registry.facts.data_folders().try_lock();
+        let _turn = turn.map_err(|_| Error::other("another copy is being made; try again"))?;
         let query = query.into_inner();
         Folder::of(&node, &query.service)?.step(query, piece).await
     });

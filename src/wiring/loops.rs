@@ -46,6 +46,12 @@ pub fn scrub_volume(actors: &Actors) {
     actors.registry.facts.tasks().forever("scrub", scrub);
 }
 
+pub fn follow_data_commands(actors: &Actors) {
+    let (facts, services) = (actors.registry.facts.clone(), actors.registry.services.clone());
+    let follow = move || orama_actors::services::follow_data_commands(facts.clone(), services.clone());
+    actors.registry.facts.tasks().forever("service-data", follow);
+}
+
 /// Syncs the services' logs for as long as the volume is open.
 pub fn sync_logs(actors: &Actors, logs: Logs) {
     let facts = actors.registry.facts.clone();

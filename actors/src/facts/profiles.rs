@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use orama_config::settings::credentials::Values;
 use orama_config::settings::services::mode_name;
 use orama_policy::Policy;
 use orama_protocol::profiles::{ProfileChange, ProfileInUse, ReleaseProfile};
@@ -35,6 +36,7 @@ pub(crate) struct Active {
     pub policy: Arc<Policy>,
     /// `None`: the release's text.
     pub revision: Option<String>,
+    pub credentials: Values,
 }
 
 impl Active {
@@ -43,7 +45,9 @@ impl Active {
     }
 
     pub fn is(&self, other: &Self) -> bool {
-        self.revision == other.revision && self.mode() == other.mode()
+        self.revision == other.revision
+            && self.mode() == other.mode()
+            && self.credentials == other.credentials
     }
 }
 
@@ -170,6 +174,16 @@ impl Facts {
                 entry.active = active;
             }
         });
+    }
+
+    /// Returns whether the service had other credentials before.
+    pub(crate) fn set_credentials(&self, service: &str, values: &Values) -> bool {
+        self.0.profiles.send_if_modified(|profiles| {
+            let entry = profiles.services.get_mut(service);
+            entry.is_some_and(|entry| {
+                std::mem::replace(&mut entry.active.credentials, values.clone()) != *values
+            })
+        })
     }
 
     pub(crate) fn set_progress(

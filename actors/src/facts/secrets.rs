@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use orama_config::settings::credentials::Values;
 use orama_protocol::rotation::NodeSecrets;
+use orama_protocol::statement::OwnerStatement;
 use orama_volume::vault::Vault;
 use orama_wallet::Address;
 use tokio::sync::watch;
@@ -26,6 +28,8 @@ pub(crate) struct Shared {
     pub outdated: watch::Sender<BTreeSet<String>>,
     /// By WireGuard key, the issuer whose secrets a peer has proven to hold.
     pub proofs: watch::Sender<BTreeMap<String, Address>>,
+    /// What a worker has fetched: the hash of the settings, and their credentials by service.
+    pub credentials: watch::Sender<(String, BTreeMap<String, Values>)>,
     first_token: Mutex<Option<ApiToken>>,
 }
 
@@ -50,6 +54,11 @@ impl Secrets {
         let token = Vault::at(volume_root).agent_token().ok();
         *lock(&self.0.first_token) =
             token.map(|token| ApiToken { digest: token.sha256(), scope: Scope::Full });
+    }
+
+    pub(crate) fn fetched_credentials(&self, settings: &OwnerStatement) -> BTreeMap<String, Values> {
+        let (hash, values) = &*self.0.credentials.borrow();
+        if *hash == settings.sha256() { values.clone() } else { BTreeMap::new() }
     }
 
     /// Services start before the actor has published a status.

@@ -9,7 +9,7 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use orama_protocol::rotation::GrantRequest;
-use orama_protocol::routes::{GRANT, WAKE};
+use orama_protocol::routes::{CREDENTIALS, GRANT, WAKE};
 
 use super::machine::{Need, Outcome, Rounds};
 use super::{Apply, Issue, Settle, Take, ask, key_of};
@@ -25,7 +25,8 @@ const ASKED_AT_ONCE: usize = 3;
 pub fn routes(config: &mut web::ServiceConfig) {
     let limit = web::JsonConfig::default().limit(REQUEST_LIMIT_BYTES);
     config
-        .service(web::resource(GRANT.path).app_data(limit).route(web::post().to(answer)))
+        .service(web::resource(GRANT.path).app_data(limit.clone()).route(web::post().to(answer)))
+        .service(web::resource(CREDENTIALS.path).app_data(limit).post(super::credentials::answer))
         .route(WAKE.path, web::post().to(woken));
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use orama_protocol::agent::ServiceState;
 
+mod job;
 mod transitions;
 
 /// Why back-off times are jittered: services that died together shall not all come back in one instant.
@@ -100,6 +101,9 @@ pub struct State {
     /// The one timer that counts: an older one that still fires is late.
     timer: u64,
     running_since: Option<Duration>,
+    /// The profile's `[job]`, which the actor sets between two runs.
+    pub(super) job: Option<orama_policy::Job>,
+    progress: job::Progress,
 }
 
 impl Default for State {
@@ -118,6 +122,8 @@ impl Default for State {
             again: false,
             timer: 0,
             running_since: None,
+            job: None,
+            progress: job::Progress::default(),
         }
     }
 }
@@ -181,7 +187,17 @@ pub enum Action {
 /// `jitter` is any number; only its remainder is used.
 pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u32) -> (State, Vec<Action>) {
     let mut next = state.clone();
-    let actions = match event {
+    let of_job = next.step_job(rules, &event, now, jitter);
+    let actions = of_job.unwrap_or_else(|| step_daemon(rules, &mut next, event, now, jitter));
+    if next.phase != Phase::Running {
+        (next.unready, next.was_ready) = (None, false);
+    }
+    (next, actions)
+}
+
+fn step_daemon(rules: &Rules, next: &mut State, event: Event, now: Duration, jitter: u32) -> Vec<Action> {
+    let state = next.clone();
+    match event {
         Event::Start => next.start(rules),
         Event::Adopted { ready, step } => next.adopt(rules, ready, step, now),
         Event::Spawned => match state.phase {
@@ -247,11 +263,7 @@ pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u
         },
         Event::Timer(number) if number == state.timer => next.timer_due(rules, now, jitter),
         Event::Timer(_) => Vec::new(),
-    };
-    if next.phase != Phase::Running {
-        (next.unready, next.was_ready) = (None, false);
     }
-    (next, actions)
 }
 
 #[cfg(test)]

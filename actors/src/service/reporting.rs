@@ -12,6 +12,8 @@ use crate::facts::Facts;
 use crate::ports::Usage;
 
 pub(super) const FAILED_ALARM: &str = "failed";
+const JOB_ALARM: &str = "job";
+const KILLED_ALARM: &str = "killed";
 /// So many crashes within the window are an alarm, although the service is healthy in between.
 const CRASHES: usize = 3;
 const CRASH_WINDOW: Duration = Duration::from_secs(30 * 60);
@@ -33,7 +35,7 @@ impl ServiceActor {
         let problems: Vec<String> = unready.chain(self.walls.iter().map(ToString::to_string)).collect();
         // What has ended is kept for the machine's last kill, and is no process any more.
         let alive = matches!(self.state.phase, Phase::Starting | Phase::Running | Phase::Stopping);
-        let service = self.run.as_ref().filter(|run| alive && run.step.is_none());
+        let service = self.run.as_ref().filter(|run| alive && !self.state.is_idle() && run.step.is_none());
         let serves = self.state.unready.is_none() && !self.walls.iter().any(Wall::stops_serving);
         self.links.facts.set_service(
             &self.plan.name,
@@ -61,11 +63,12 @@ impl ServiceActor {
         if self.state.restarts != before.restarts {
             let cause = one_line(&self.state.restart_cause);
             self.console.line(&format!("service {name} restarting: {cause}"));
-            if before.phase == Phase::Running {
+            let requested = before.phase == Phase::Stopping || before.is_idle();
+            if before.phase == Phase::Running && !requested {
                 self.count_crash(&cause);
             }
             let at = orama_runtime::timestamp().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-            self.last_restart = Some(LastRestart { cause, requested: before.phase == Phase::Stopping, at });
+            self.last_restart = Some(LastRestart { cause, requested, at });
         }
         match (&before.unready, &self.state.unready) {
             (None, Some(why)) => tracing::warn!(service = %name, "{NOT_READY}{why}"),
@@ -75,12 +78,40 @@ impl ServiceActor {
         if before.is_retrying && !self.state.is_retrying && self.state.phase == Phase::Running {
             self.links.facts.clear_alarm(&self.alarm(FAILED_ALARM));
         }
+        self.report_job(before);
+        if before.phase == Phase::Running && self.state.phase != before.phase {
+            self.links.facts.clear_alarm(&self.alarm(KILLED_ALARM));
+        }
         // An operator has taken over.
         if self.state.phase != before.phase && matches!(self.state.phase, Phase::Stopping | Phase::Stopped) {
             self.crashes.clear();
+            self.links.facts.clear_alarm(&self.alarm(JOB_ALARM));
             self.links.facts.clear_alarm(&self.alarm("restarts"));
             self.links.facts.clear_alarm(&self.alarm(FAILED_ALARM));
         }
+    }
+
+    fn report_job(&mut self, before: &State) {
+        let Some(result) = self.state.job_result(before) else { return };
+        let at = orama_runtime::timestamp().strftime("%Y-%m-%dT%H:%M:%SZ");
+        self.message = match result {
+            Ok(()) => format!("last run succeeded at {at}"),
+            Err(why) => one_line(&format!("last run failed at {at}: {why}")),
+        };
+        let failure = result.err().map(|why| format!("job {} has failed: {why}", self.plan.name));
+        self.links.facts.report_alarm(&self.alarm(JOB_ALARM), failure);
+        self.walls.clear();
+        self.report_killed_worker();
+    }
+
+    /// A main process replaces its workers and stays healthy, so only this alarm shows that requests fail.
+    pub(super) fn report_killed_worker(&self) {
+        let (facts, name) = (&self.links.facts, &self.plan.name);
+        let kill = facts.refusals().last_kill(name).filter(|_| self.state.phase == Phase::Running);
+        let text = kill.map(|kill| {
+            format!("a process of {name} was killed for calling {}; see `orama service refusals`", kill.text)
+        });
+        facts.report_alarm(&self.alarm(KILLED_ALARM), text);
     }
 
     fn count_crash(&mut self, cause: &str) {

@@ -325,3 +325,56 @@ async fn a_panic_during_a_trial_restores_the_old_profile_and_the_trial_is_repeat
     node.house.wait("app", |it| it.healthy && it.seccomp == "enforce" && it.pid != on_trial).await;
     assert_eq!((node.in_use().change, node.path(FILE).exists()), (Trying, false));
 }
+
+#[actix::test]
+async fn a_new_credential_is_tried_node_by_node_and_a_failure_or_power_cut_keeps_the_old_one() {
+    let profile = format!(
+        "{APP}filesystem.writable = ['/d']\nfile = [{{ path = '/d/a', text = '${{credential.a}}' }}]"
+    );
+    let value = |node: &Node| node.facts().active("app").unwrap().credentials.get("a").map(str::to_owned);
+    let nodes = cluster(2, &profile, LONG).await;
+    for node in &nodes {
+        node.hears(1, "credentials.app.a = 'old'").await;
+        node.reaches(1, Done).await;
+        assert_eq!(
+            (value(node).as_deref(), node.app().restarts),
+            (Some("old"), 0),
+            "a first value has no trial"
+        );
+    }
+    for node in &nodes {
+        node.hears(2, "credentials.app.a = 'new'").await;
+    }
+    nodes[0].house.wait("app", |status| status.healthy && status.restarts == 1).await;
+    nodes[1].waits_for("waiting for node-10.0.0.1").await;
+    assert_eq!([value(&nodes[0]).unwrap(), value(&nodes[1]).unwrap()], ["new", "old"]);
+    assert!(fs::read_to_string(nodes[0].path(FILE)).unwrap().contains("\"old\""));
+
+    nodes[0].facts().refusals().record("app", Call::new(41, [0; 6]), Consequence::Killed);
+    nodes[0].reaches(2, Reverted).await;
+    let node = nodes[0].reboot(&profile, SHORT).await;
+    node.reaches(2, Reverted).await;
+    assert_eq!([value(&nodes[0]).unwrap(), value(&node).unwrap()], ["old", "old"]);
+    node.hears(3, "credentials.app.a = 'newer'").await;
+    node.reaches(3, Done).await;
+    assert_eq!(value(&node).unwrap(), "newer");
+    node.hears(4, "services.app.run = false").await;
+    node.reaches(4, Done).await;
+    assert!(value(&node).is_none() && !fs::read_to_string(node.path(FILE)).unwrap().contains("newer"));
+}
+
+#[actix::test]
+async fn a_killed_worker_raises_an_alarm_and_a_node_that_goes_down_tells_its_peers() {
+    let node = cluster(1, APP, SHORT).await.remove(0);
+    let alarm = || node.facts().alarms().into_iter().find(|alarm| alarm.name == "killed-app");
+    node.facts().refusals().record("app", Call::new(41, [0; 6]), Consequence::Killed);
+    until("the alarm", || alarm().is_some_and(|alarm| alarm.text.contains("calling socket("))).await;
+
+    let is_healthy_for_peers = || node.facts().profile_for_peers("app").unwrap().healthy;
+    let going_down = node.facts().going_down();
+    assert!(node.app().healthy && !is_healthy_for_peers());
+    drop(going_down);
+    assert!(is_healthy_for_peers());
+    node.hears(1, ENFORCE).await;
+    until("a restart clears the alarm", || alarm().is_none()).await;
+}

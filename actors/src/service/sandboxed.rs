@@ -75,8 +75,8 @@ impl SandboxLauncher {
 
     fn ready(&self, service: &str) -> Result<(Arc<Policy>, Ready), LaunchFailure> {
         let policy = self.facts.policy(service).or_else(|| self.policies.get(service).cloned());
-        let adjust = lock(&self.limits).adjust;
-        let policy = &policy.map(adjust).ok_or_else(|| LaunchFailure("it has no profile".into()))?;
+        let written = policy.ok_or_else(|| LaunchFailure("it has no profile".into()))?;
+        let policy = &(lock(&self.limits).adjust)(Arc::clone(&written));
         if !policy.filesystem.writable.is_empty() && !self.facts.node().volume_ready {
             return Err(LaunchFailure("it writes to the volume, which is not open".into()));
         }
@@ -96,8 +96,11 @@ impl SandboxLauncher {
         let replica =
             super::replicas::Record::load(service, &self.volume_root).map_err(|error| chain(&error))?;
         let common = if policy.files.is_empty() { None } else { Some(replica.certify(self.common(policy)?)) };
-        let fitted = lock(&self.limits).fitted(policy);
+        let fitted = lock(&self.limits).fitted(policy, &written);
         let mut preparation = Preparation::new(&fitted, &variables);
+        if !self.has_own_kernel {
+            preparation = preparation.without_limits();
+        }
         if let Some(common) = &common {
             preparation = preparation.common(common);
         }

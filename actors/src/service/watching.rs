@@ -165,6 +165,7 @@ impl ServiceActor {
             actor.report_quota(&run.child.usage());
             let event = match (run.step, exit) {
                 (Some(_), Exit::Code(0)) => Event::StepDone,
+                (None, Exit::Code(0)) if actor.state.job.is_some() => Event::StepDone,
                 _ => Event::Exited(actor.ending(&run, exit, &last_words)),
             };
             actor.apply(event, context);
@@ -211,6 +212,9 @@ impl ServiceActor {
         let Some(run) = self.run.as_ref().filter(|_| self.state.phase == Phase::Running) else { return };
         let usage = run.child.usage();
         self.report_quota(&usage);
+        if self.state.job.is_none() {
+            self.report_killed_worker();
+        }
         let mut walls = reasons::walls(&self.plan.limits, &run.before, &usage, run.output.is_closed());
         walls.extend(is_stopped(run.child.pid()).then_some(Wall::Paused));
         walls.extend(run.child.broken_promise().map(|lacks| Wall::Kernel(lacks.to_owned())));

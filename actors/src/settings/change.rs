@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use orama_config::network::UplinkConfig;
+use orama_config::settings::credentials::Values;
 use orama_config::settings::services::Service;
 use orama_protocol::trials::Trial;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,9 @@ pub(crate) struct Stored {
     pub(super) confirmed: Service,
     /// The revision of the settings whose trial failed, and why. Another revision tries again.
     pub(super) reverted: Option<(u64, String)>,
+    /// The credentials in use. With them a worker starts the service while the control plane is down.
+    #[serde(skip_serializing_if = "Values::is_empty")]
+    pub(super) credentials: Values,
 }
 
 #[derive(Clone)]

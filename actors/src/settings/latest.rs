@@ -1,5 +1,8 @@
 //! The owner's latest settings, as far as this release understands them.
 
+use std::collections::BTreeMap;
+
+use orama_config::settings::credentials::Values;
 use orama_config::settings::{Document, Settings};
 use orama_protocol::statement::{Body as _, OwnerStatement};
 
@@ -13,6 +16,8 @@ pub(super) struct Latest {
     pub settings: Settings,
     /// What this release does not understand.
     pub problems: Vec<String>,
+    /// By service. A worker has `None` until it has fetched the values.
+    pub credentials: BTreeMap<String, Option<Values>>,
 }
 
 impl Latest {
@@ -20,10 +25,10 @@ impl Latest {
 
     pub fn of(statement: Option<OwnerStatement>) -> Self {
         let Some(statement) = statement else { return Self::default() };
-        let (settings, problems) = match Document::of(&statement) {
-            Ok(document) => document.lenient(),
-            Err(error) => (Settings::default(), vec![describe(&error)]),
+        let ((settings, problems), credentials) = match Document::of(&statement) {
+            Ok(document) => (document.lenient(), document.credentials()),
+            Err(error) => ((Settings::default(), vec![describe(&error)]), BTreeMap::new()),
         };
-        Self { sequence: statement.sequence, cluster: statement.cluster, settings, problems }
+        Self { sequence: statement.sequence, cluster: statement.cluster, settings, problems, credentials }
     }
 }

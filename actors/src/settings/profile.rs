@@ -5,6 +5,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use orama_config::settings::credentials::Values;
 use orama_config::settings::services::{Resolved, Service};
 use orama_protocol::node_id;
 use orama_protocol::profiles::ProfileChange;
@@ -36,7 +37,7 @@ pub(super) struct ProfileReport {
 
 impl Shipped {
     fn unrevised(&self) -> Active {
-        Active { policy: Arc::clone(&self.policy), revision: None }
+        Active { policy: Arc::clone(&self.policy), revision: None, credentials: Values::default() }
     }
 
     /// Also says whether the release has superseded the revision.
@@ -47,7 +48,7 @@ impl Shipped {
         let resolved = wanted.resolve(&self.release, cluster)?;
         resolved.check_signatures(&self.release, &wanted.signatures)?;
         let Resolved { policy, revision, superseded, .. } = resolved;
-        Ok((Active { policy: Arc::new(policy), revision }, superseded))
+        Ok((Active { policy: Arc::new(policy), revision, credentials: Values::default() }, superseded))
     }
 }
 
@@ -66,7 +67,32 @@ impl Profile {
         let verify = |wanted| self.shipped.verify(wanted, &stored.cluster);
         let verified = verify(&stored.confirmed).or_else(|_| verify(&mode));
         self.active = verified.map_or_else(|_| self.shipped.unrevised(), |(active, _)| active);
+        self.active.credentials = stored.credentials.clone();
         self.stored = stored;
+    }
+
+    /// A credential that the service lacks needs no trial, since the service cannot run without it.
+    pub fn take_first_credentials(&mut self, latest: &Latest) {
+        let offered = latest.credentials.get(self.name()).cloned().flatten().unwrap_or_default();
+        self.set_credentials(self.active.credentials.select(&self.active.policy.credentials(), &offered));
+    }
+
+    fn set_credentials(&mut self, values: Values) {
+        (self.active.credentials, self.stored.credentials) = (values.clone(), values);
+    }
+
+    /// The values that these settings give the credentials of `new`.
+    fn credentials_for(new: &Active, latest: &Latest) -> Result<Values, (ProfileChange, Option<String>)> {
+        let (names, none) = (new.policy.credentials(), Values::default());
+        let values = match latest.credentials.get(&new.policy.name).filter(|_| !names.is_empty()) {
+            Some(Some(values)) => values.select(&names, &none),
+            Some(None) => return Err((ProfileChange::Waiting, Some("fetching its credentials".into()))),
+            None => none,
+        };
+        new.policy
+            .check_credentials(|name| values.get(name))
+            .map_err(|why| (ProfileChange::Refused, Some(why)))?;
+        Ok(values)
     }
 
     pub fn conclude(&mut self, change: &Change, outcome: Outcome) {
@@ -113,7 +139,16 @@ impl Profile {
             true => !runs_on_worker(&latest.settings, own, &self.shipped.policy),
             false => is_turned_off,
         };
-        let (new, superseded) = self.shipped.verify(&wanted, &latest.cluster).map_err(refused)?;
+        match is_off {
+            // A replica may have to restart before it has left its group.
+            true if self.shipped.policy.cluster.membership.is_some() => {}
+            true => self.set_credentials(Values::default()),
+            false => self.take_first_credentials(latest),
+        }
+        let (mut new, superseded) = self.shipped.verify(&wanted, &latest.cluster).map_err(refused)?;
+        if !is_off {
+            new.credentials = Self::credentials_for(&new, latest)?;
+        }
         let note =
             superseded.then(|| "the revision is for another release's profile, and is ignored".to_owned());
         let (is_new, is_understood) = (!new.is(&self.active), latest.problems.is_empty());
@@ -129,7 +164,8 @@ impl Profile {
             (wanted.profile, wanted.base) = (None, None);
         }
         let cluster = if wanted == Service::default() { String::new() } else { latest.cluster.clone() };
-        let stored = Stored { cluster, confirmed: wanted, reverted: None };
+        let stored =
+            Stored { cluster, confirmed: wanted, reverted: None, credentials: new.credentials.clone() };
         if !is_new {
             self.stored = stored;
             return Err((ProfileChange::Done, note));

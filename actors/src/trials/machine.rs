@@ -152,7 +152,7 @@ impl Machine {
 
     fn time_to_start(&self, Active { policy, .. }: &Active) -> Duration {
         let ready = match policy.readiness {
-            Readiness::None => Duration::ZERO,
+            Readiness::None => policy.job().map_or(Duration::ZERO, |job| job.timeout),
             Readiness::Probe { timeout, .. } | Readiness::Notify { timeout } => timeout,
         };
         let steps: Duration = policy.prepare.iter().map(|step| step.timeout).sum();
@@ -204,6 +204,10 @@ impl Machine {
         let crash = status.last_restart.filter(|restart| status.restarts > *restarts && !restart.requested);
         // What the old process is refused while it stops says nothing about the new profile.
         let is_new = status.pid.is_some() && status.pid != *pid;
+        // A job is healthy without a process once a run has succeeded, and only that counts for it.
+        let is_job = matches!(&self.change.kind, Kind::Profile { new, .. } if new.policy.job().is_some());
+        let is_new =
+            if is_job { status.healthy && status.pid.is_none() || healthy_since.is_some() } else { is_new };
         *healthy_since = (is_new && status.healthy).then(|| healthy_since.unwrap_or(now));
         let why = match (crash, blocked.filter(|_| is_new), *healthy_since) {
             (Some(crash), _, _) => crash.cause,

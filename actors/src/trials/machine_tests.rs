@@ -280,6 +280,7 @@ fn only_this_node_confirms_a_profile_and_one_peer_cannot_shorten_its_trial() {
     let active = Active {
         policy: Arc::new(Policy::parse("app.toml", text, &Sets::builtin()).unwrap()),
         revision: None,
+        credentials: Default::default(),
     };
     let kind = Kind::Profile { old: active.clone(), new: active, stored: Default::default() };
     let one = [idle(), peer(Done, ProfileChange::Refused, true)];

@@ -3,6 +3,7 @@
 
 mod commands;
 mod create;
+mod credentials;
 mod key;
 mod lineage;
 mod read;

@@ -288,6 +288,26 @@ pub fn replace_node(
     Proposal::exact(gateway.clone(), state, after, output)?.apply(&args, opened, output)
 }
 
+/// The unsigned statement that makes `after` the cluster's next settings.
+pub fn draft(state: &ClusterStatements, after: &Document) -> Result<OwnerStatement, Failure> {
+    /// Release 0.4 cannot read stored settings with more secrets than this.
+    const OLD_LIMIT_BYTES: usize = 4096;
+    let number = statement::position(state, Document::KIND)?.0;
+    let draft = after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;
+    let is_large =
+        |it: &OwnerStatement| it.secret.as_ref().is_some_and(|it| it.expose().len() > OLD_LIMIT_BYTES);
+    let is_final = state.silent.is_empty()
+        && state.nodes.values().all(|node| node.release.as_ref().is_some_and(|it| !it.can_roll_back));
+    if is_large(&draft) && !is_final && !state.latest(Document::KIND).is_some_and(is_large) {
+        return Err(Failure::new(
+            Exit::Failed,
+            "cannot store over 4 KiB of secrets while a node may roll back",
+        )
+        .next("start all nodes, and run `orama release finalize` first"));
+    }
+    Ok(draft)
+}
+
 impl Proposal {
     /// Creates a proposal in which each label is resolved to the nodes that have it now.
     pub fn new(
@@ -309,14 +329,12 @@ impl Proposal {
         after: Document,
         output: &Output,
     ) -> Result<Self, Failure> {
-        let number = statement::position(&state, Document::KIND)?.0;
-        let draft =
-            after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;
+        let draft = draft(&state, &after)?;
         let before = document(&state)?;
-        let (changes, old, new) = (before.changes(&after), before.lenient().0, after.lenient().0);
+        let (changes, new) = (before.changes(&after), after.lenient().0);
         warnings::doubtful_values(&new, output);
         warnings::unknown_names(&new, &state, output);
-        let review = Review::new(&gateway, &state, [&old, &new], changes.is_empty(), output)?;
+        let review = Review::new(&gateway, &state, [&before, &after], changes.is_empty(), output)?;
         Ok(Self { gateway, state, changes, review, draft })
     }
 

@@ -2,6 +2,8 @@
 //! `[services.NAME]` table of the settings; `config` checks, signs, sends and follows it.
 
 mod approvals;
+mod aside;
+mod credential;
 mod inspect;
 mod ports;
 
@@ -87,6 +89,11 @@ pub enum ServiceCommand {
     Enable(Placement),
     /// Stops running a service on these nodes, and keeps its data.
     Disable(Placement),
+    /// Sets a secret for a service's profile. A new value restarts the service one node at a time.
+    #[command(after_help = EXIT_CODES)]
+    Credential(credential::CredentialArgs),
+    /// Restarts a service on one node with empty folders, and keeps its data there as a copy.
+    SetAside(aside::AsideArgs),
     /// Shows a profile that is looser than its release, and approves it as a release signer; needs no cluster.
     Sign(approvals::SignArgs),
 }
@@ -167,6 +174,8 @@ pub fn run(command: ServiceCommand, connection: &Connection, output: &Output) ->
         }
         ServiceCommand::Enable(args) => place(&args, true, connection, output),
         ServiceCommand::Disable(args) => place(&args, false, connection, output),
+        ServiceCommand::Credential(args) => credential::run(&args, connection, output),
+        ServiceCommand::SetAside(args) => aside::run(&args, &connection.with_key()?, output),
         ServiceCommand::Sign(args) => approvals::sign(&args, output),
     }
 }
@@ -318,6 +327,9 @@ impl Cluster {
             warn_of_overrides(&new, name, output);
         }
         let (groups, wallet) = (groups(&gateway, &state, name, [&old, &new])?, OnceCell::new());
+        for group in &groups {
+            group.check_credentials(&current, &state.cluster)?;
+        }
         service.signatures = approvals::collect(&state.cluster, groups, earlier, rollout, &wallet, output)?;
         Proposal::new(gateway, state, with(&service)?, output)?.apply(&rollout.change, &wallet, output)
     }

@@ -77,7 +77,7 @@ fn a_learned_patch_is_enough_and_no_run_of_it_is_refused() {
     assert_eq!(end.status.code(), Some(128 + nix::libc::SIGSYS), "it must not start before it has learned");
     let patch = rig.out(&["learn", "bare.toml", "--runs", "2", "--save", "seen.json"], 0);
     assert!(
-        patch.contains("[[seccomp.allow]]") && patch.contains("exit, exit_group, rt_sigreturn"),
+        patch.contains("[[seccomp.include]]") && patch.contains("exit, exit_group, rt_sigreturn"),
         "{patch}"
     );
     let learned = fs::read_to_string(rig.path("bare.toml")).expect("profile") + &patch;
@@ -118,7 +118,9 @@ fn a_signal_stops_the_service_and_keeps_the_recording() {
         kill(nix::unistd::Pid::from_raw(learn.id().cast_signed()), signal).expect("signal");
         let rest = Vec::from_iter(lines);
         assert!(learn.wait().expect("wait").success() && has_started, "{signal}: {rest:?}");
-        assert!(rig.out(&["learn", "bare.toml", "--recording", "seen.json"], 0).contains("\"read\""));
+        assert!(
+            rig.out(&["learn", "bare.toml", "--recording", "seen.json", "--exact"], 0).contains("\"read\"")
+        );
     }
 }
 
@@ -178,9 +180,9 @@ fn the_start_after_a_hard_kill_is_seen() {
     let data = format!("filesystem = {{ writable = [\"{}/data\"] }}\n[seccomp]", rig.folder.display());
     let profile = fs::read_to_string(rig.path("base.toml")).expect("profile").replace("[seccomp]", &data);
     rig.write("heir.toml", &profile.replace("environment", "heir"));
-    let told = rig.out(&["learn", "heir.toml", "--for", "1", "--no-crash"], 0);
+    let told = rig.out(&["learn", "heir.toml", "--exact", "--for", "1", "--no-crash"], 0);
     assert!(!told.contains("\"kill\"") && told.contains("Not seen"), "{told}");
-    let told = rig.out(&["learn", "heir.toml", "--for", "1"], 0);
+    let told = rig.out(&["learn", "heir.toml", "--exact", "--for", "1"], 0);
     assert!(told.contains("syscalls = [\"kill\"]"), "{told}");
     assert!(told.contains("# Seen: a start, a stop, a start after a hard kill.\n"), "{told}");
 }
@@ -232,7 +234,7 @@ fn a_run_sees_the_files_and_names_that_a_node_has() {
 fn json_is_for_programs() {
     let rig = Rig::new();
     let read = |text: &str| -> serde_json::Value { serde_json::from_str(text).expect("JSON") };
-    let learned = read(&rig.out(&["learn", "bare.toml", "--json"], 0));
+    let learned = read(&rig.out(&["learn", "bare.toml", "--exact", "--json"], 0));
     assert!(learned["patch"].as_str().is_some_and(|patch| patch.contains("[[seccomp.allow]]")), "{learned}");
     let tested = read(&rig.out(&["test", "base.toml", "--json"], 0));
     assert!(tested["tried"].as_u64() > Some(600) && tested["wrong"].as_array().is_some_and(Vec::is_empty));
@@ -241,4 +243,10 @@ fn json_is_for_programs() {
     assert!(told.iter().any(|line| line["refused"]["outcome"] == "killed"), "{told:?}");
     assert_eq!(told.last().map(|line| line["end"]["exit_code"].clone()), Some(159.into()), "{told:?}");
     assert!(Path::new("/sys/fs/cgroup").is_dir());
+}
+
+#[test]
+fn the_service_finds_its_own_user_and_none_of_this_machine() {
+    let told = Rig::new().out(&["run", "base.toml", "--audit", "--", "/bin/cat", "/etc/passwd"], 0);
+    assert!(told.starts_with("root:x:0:0:root:/:/\n") && told.lines().count() == 2, "{told}");
 }

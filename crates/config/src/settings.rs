@@ -3,6 +3,7 @@
 //! `[node."ID"]`. This is the one parser for the CLI, the gateway and the agent; `document` handles secrets and diffs.
 
 pub mod backup;
+pub mod credentials;
 mod document;
 mod loki;
 mod machine;

@@ -227,7 +227,7 @@ fn check_form(statement: &OwnerStatement) -> Result<(), Refusal> {
         (statement.body.chars().all(shown), "the body has a character that a wallet may not show"),
         (statement.signatures.len() <= SIGNATURES_MAX, "it has more than 16 signatures"),
         (statement.secret_sha256.as_ref().is_none_or(is_hash), "the secret's hash is not 64 hex digits"),
-        (secret_bytes <= SECRET_LIMIT_BYTES, "the secrets are over 4 KiB"),
+        (secret_bytes <= SECRET_LIMIT_BYTES, "the secrets are over 12 KiB"),
     ];
     if let Some((_, problem)) = checks.into_iter().find(|(passed, _)| !passed) {
         return Err(Refusal::Malformed(problem));

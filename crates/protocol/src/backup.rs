@@ -31,6 +31,8 @@ pub const FILES_FORMAT: &str = "files";
 pub const FILES_PIECE_BYTES: usize = 4 << 20;
 /// Name and format of the part that holds the [`Dump`].
 pub const REGISTRY_PART: &str = "registry";
+/// A table of the [`Dump`] with service, name and value of each credential, for a restore into another cluster.
+pub const CREDENTIALS_TABLE: &str = "credentials_opened";
 /// The file with the [`Dump`]. A gateway that finds it beside its store takes it in, and removes it.
 pub const DUMP_FILE: &str = "restore.json";
 /// Only in the backup of a gateway on a host.

@@ -40,6 +40,7 @@ pub mod roles;
 pub mod rotate;
 pub mod rotation;
 pub mod routes;
+pub mod service_data;
 pub mod services;
 pub mod signing;
 pub mod sites;

@@ -155,6 +155,10 @@ pub const GRANT: Route = peer("POST", "/grant")
     .changes("notes a proof that the caller has the current secrets")
     .limits(10, 72);
 pub const WAKE: Route = peer("POST", "/grant/{node_id}").changes("when the node next sends that request");
+pub const CREDENTIALS: Route = peer("POST", "/credentials")
+    .proof("as for a grant; the caller gets the credentials of its services, sealed to its volume")
+    .changes("notes a proof that the caller has the current secrets")
+    .limits(10, 72);
 /// 250 peers take 30 kB.
 pub const HEARD: Route = guardian("GET", HEARD_PATH, Caller::Mesh).limits(5, 64);
 
@@ -174,6 +178,7 @@ pub const ALL: &[Route] = {
         READINESS,
         GRANT,
         WAKE,
+        CREDENTIALS,
         agent("GET", "/v1/agent/status", Token),
         agent("GET", "/v1/agent/health", Token),
         agent("GET", "/v1/agent/logs", Token),

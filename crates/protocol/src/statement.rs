@@ -30,7 +30,7 @@ pub const AGENT_STATEMENTS_PATH: &str = "/v1/agent/statements";
 /// Longest body, bytes: settings with a static address for each of 250 nodes.
 pub const STATEMENT_BODY_LIMIT_BYTES: usize = 32 * 1024;
 /// Longest secret, bytes.
-pub const SECRET_LIMIT_BYTES: usize = 4096;
+pub const SECRET_LIMIT_BYTES: usize = 12 * 1024;
 /// Longest statement as JSON, bytes: escaping doubles a body at most.
 pub const STATEMENT_LIMIT_BYTES: usize = 96 * 1024;
 /// Most kinds that a node or gateway stores, known to it or not.

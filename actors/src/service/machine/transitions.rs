@@ -219,7 +219,7 @@ impl State {
         }
     }
 
-    fn set_timer(&mut self, after: Duration) -> Action {
+    pub(super) fn set_timer(&mut self, after: Duration) -> Action {
         self.timer += 1;
         Action::SetTimer { number: self.timer, after }
     }

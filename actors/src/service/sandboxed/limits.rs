@@ -53,12 +53,14 @@ impl Limits {
         self.policies = self.policies.iter().cloned().map(self.adjust).collect();
     }
 
-    /// The profile with its limits on this node.
-    pub fn fitted(&mut self, policy: &Policy) -> Policy {
+    /// The profile with its limits on this node. Where no limit applies, the variables still give the memory of
+    /// the profile as `written`, since a JVM reserves the heap that it is told.
+    pub fn fitted(&mut self, policy: &Policy, written: &Policy) -> Policy {
         self.divide();
         let setting = self.setting(policy);
         policy.with_allowance(Allowance {
-            memory_bytes: division::memory(self.memory_bytes, policy, setting),
+            memory_bytes: division::memory(self.memory_bytes, policy, setting)
+                .or(written.cgroup.memory_bytes),
             disk_bytes: self.share(policy).map(|share| share.limit_bytes).or(policy.filesystem.disk_bytes),
             copies: match setting.copies {
                 None => 0,

@@ -153,6 +153,6 @@ fn setting<'a>(dump: &'a Dump, name: &str) -> Option<&'a str> {
     cell(rows.find(|row| row.first().and_then(cell) == Some(name))?.get(1)?)
 }
 
-fn cell(cell: &Option<Cell>) -> Option<&str> {
+pub(super) fn cell(cell: &Option<Cell>) -> Option<&str> {
     if let Some(Cell::Text(text)) = cell { Some(text.expose()) } else { None }
 }

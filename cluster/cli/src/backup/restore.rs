@@ -305,6 +305,11 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
         .iter()
         .for_each(|gap| output.warning(&format!("the backup lacks {}", text::printable(gap, 200))));
 
+    // These come first, as a service has no data folder to restore before it could start.
+    if let Some(registry) = parts.iter().find(|part| from_other_cluster && part.name == REGISTRY_PART) {
+        let registry = chosen.read(&identity, registry).map_err(unreadable(DOING))?;
+        super::credentials::take_over(&registry, &gateway, &chosen.wallet, output)?;
+    }
     let dump =
         own_registry.then(|| chosen.read(&identity, &parts[0])).transpose().map_err(unreadable(DOING))?;
     let restored = if dump.map_or(Ok(false), |dump| restore_unsigned(&gateway, &dump))? {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use orama_config::settings::Settings;
-use orama_config::settings::services::{Resolved, Service};
+use orama_config::settings::services::{Resolved, Service, portable};
+use orama_config::settings::{Document, Settings};
 use orama_policy::{Change, Direction, diff};
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ProfileChange, ProfileInUse, ReleaseProfile};
 use orama_protocol::statement::{ClusterStatements, Delivery};
@@ -58,7 +58,18 @@ pub fn groups(
     gateway: &Gateway,
     state: &ClusterStatements,
     name: &str,
+    settings: [&Settings; 2],
+) -> Result<Vec<Group>, Failure> {
+    affected(gateway, state, name, settings, false)
+}
+
+/// With `has_new_credentials`, every node that runs the service counts.
+fn affected(
+    gateway: &Gateway,
+    state: &ClusterStatements,
+    name: &str,
     [old, new]: [&Settings; 2],
+    has_new_credentials: bool,
 ) -> Result<Vec<Group>, Failure> {
     let holders = holders(state, name);
     let Some(first) = holders.first().copied() else { return Ok(Vec::new()) };
@@ -75,7 +86,7 @@ pub fn groups(
         if is_worker {
             (before.run, after.run, runs) = (None, None, [old, new].map(|it| it.assigns(id, name)));
         }
-        if before == after && runs[0] == runs[1] {
+        if before == after && runs[0] == runs[1] && !(has_new_credentials && runs[1]) {
             continue;
         }
         let is_same = |it: &&mut Group| {
@@ -117,18 +128,53 @@ fn names(settings: &Settings) -> impl Iterator<Item = &String> {
     settings.services.0.keys().chain(parts.flat_map(|part| part.services.0.keys()))
 }
 
+impl Group {
+    /// Fails if these nodes would run the service without a credential that its profile names.
+    pub fn check_credentials(&self, settings: &Document, cluster: &str) -> Result<(), Failure> {
+        let name = &self.release.service;
+        let values = settings.credentials().remove(name).flatten().unwrap_or_default();
+        match resolve(&self.after, &self.release, cluster)?.policy.check_credentials(|name| values.get(name))
+        {
+            Err(why) if self.runs[1] => {
+                let set = suggest::command(&["service", "credential", name, "NAME", "--file", "FILE"]);
+                Err(Failure::new(Exit::Usage, format!("nodes cannot start {name}: {why}"))
+                    .next(format!("set it with `{set}`, or disable the service first")))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+}
+
+/// A unified diff between the profiles that two tables of the settings give a service.
+pub fn text_diff(release: &ReleaseProfile, services: [&Service; 2]) -> Vec<String> {
+    let [old, new] = services.map(|service| {
+        let revised = service.profile.as_ref().filter(|_| service.base == Some(release.sha256()));
+        let text = revised.unwrap_or(&release.text);
+        format!("{}\n", portable(text).as_ref().unwrap_or(text).trim_end())
+    });
+    let diff = similar::TextDiff::from_lines(&old, &new).unified_diff().context_radius(2).to_string();
+    diff.lines().map(|line| format!("    {}", crate::text::printable_lines(line))).collect()
+}
+
 impl Review {
     /// If the settings are `unchanged`, it covers the rollouts that have not succeeded yet.
     pub fn new(
         gateway: &Gateway,
         state: &ClusterStatements,
-        [old, new]: [&Settings; 2],
+        documents: [&Document; 2],
         unchanged: bool,
         output: &Output,
     ) -> Result<Self, Failure> {
         let mut review = Self::default();
-        for name in names(old).chain(names(new)).collect::<BTreeSet<_>>() {
-            let (holders, groups) = (holders(state, name), groups(gateway, state, name, [old, new])?);
+        let ([old, new], [had, has]) =
+            (&documents.map(|it| it.lenient().0), documents.map(Document::credentials));
+        for name in names(old).chain(names(new)).chain(had.keys()).chain(has.keys()).collect::<BTreeSet<_>>()
+        {
+            let (holders, has_new_credentials) = (holders(state, name), had.get(name) != has.get(name));
+            if has_new_credentials && holders.is_empty() {
+                output.warning(&format!("no node has the service {name} yet"));
+            }
+            let groups = affected(gateway, state, name, [old, new], has_new_credentials)?;
             let has_failed = holders.iter().any(|(_, it)| it.change == ProfileChange::Reverted);
             if has_failed && groups.is_empty() {
                 output.warning(&format!("the last rollout of {name} failed, and new settings try it again"));
@@ -137,7 +183,14 @@ impl Review {
             let open = holders.iter().filter(|(_, it)| unchanged && it.change != ProfileChange::Done);
             review.followed.extend(open.map(|(id, _)| ((*id).clone(), name.clone())));
             for group in groups {
-                review.add(&group, &state.cluster, output)?;
+                // Credentials are set one by one, so a change that only adds some need not complete them.
+                let was_incomplete = || group.check_credentials(documents[0], &state.cluster).is_err();
+                match group.check_credentials(documents[1], &state.cluster) {
+                    Err(lack) if group.before == group.after && group.runs[0] && was_incomplete() => {
+                        output.warning(lack.what());
+                    }
+                    checked => checked.and_then(|()| review.add(&group, &state.cluster, output))?,
+                }
             }
         }
         Ok(review)
@@ -160,6 +213,10 @@ impl Review {
         }
         let earlier = before.resolve(release, cluster).map(|earlier| diff(&earlier.policy, &wanted.policy));
         self.lines.extend(change_lines(earlier.as_ref().unwrap_or(&wanted.changes)));
+        self.lines.extend(text_diff(release, [before, after]));
+        if before == after && runs[0] == runs[1] {
+            self.lines.push("  restarts if it uses a credential that changes".into());
+        }
         let is_only_placed = *before == Service { run: before.run, ..after.clone() };
         if !is_only_placed && let Err(why) = wanted.check_signatures(release, &after.signatures) {
             self.unsigned = Some(printable(&why, 1000));
@@ -218,4 +275,20 @@ fn failure(id: &str, name: &str, in_use: &ProfileInUse) -> Failure {
     Failure::new(Exit::Failed, printable(&format!("cannot roll out {name}: {id} {state}: {why}"), 1000)).next(
         format!("see `{status}`; correct the profile and apply it again, or withdraw it with `{revert}`"),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revision_is_shown_as_a_diff_of_its_text() {
+        let release =
+            ReleaseProfile { text: "name = 'a'\r\ntext = 'old'".into(), ..ReleaseProfile::default() };
+        let profile = Some("name = 'a'\ntext = 'new'\n".into());
+        let revised = Service { base: Some(release.sha256()), profile, ..Service::default() };
+        let expected = ["    @@ -1,2 +1,2 @@", "     name = 'a'", "    -text = 'old'", "    +text = 'new'"];
+        assert_eq!(text_diff(&release, [&Service::default(), &revised]), expected);
+        assert!(text_diff(&release, [&revised, &revised]).is_empty());
+    }
 }

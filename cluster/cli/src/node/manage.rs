@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use orama_protocol::age::ReleaseAge;
-use orama_protocol::agent::{Action, CommandRequest, CommandResponse, Status};
+use orama_protocol::agent::{Action, CommandRequest, CommandResponse, ServiceStatus, Status};
 use orama_protocol::states::NodePhase;
 use orama_wallet::statement::Deed;
 use serde_json::Value;
@@ -182,13 +182,15 @@ pub fn restart(
             let status = gateway.read::<Status>(&format!("/v1/node/status?{}", node.query()), "");
             status.ok()?.services.remove(service)
         };
-        let before = look(gateway).and_then(|service| service.pid);
+        // A job has no process between two runs, so its restart shows only in the count or in its health.
+        let run_of = |it: &ServiceStatus| (it.pid, (it.healthy && it.pid.is_none()).then_some(it.restarts));
+        let before = look(gateway).as_ref().map(run_of).unwrap_or_default();
         let mut is_restarted = false;
         let ended = output.for_node(id, |output| {
             restart(&node, output)?;
             let mut waiting = Wait::up_to(Duration::from_secs(wait));
             loop {
-                let now = look(&gateway.with_patience(Duration::ZERO)).filter(|now| now.pid != before);
+                let now = look(&gateway.with_patience(Duration::ZERO)).filter(|now| run_of(now) != before);
                 is_restarted |= now.is_some();
                 if now.is_some_and(|now| now.healthy) {
                     return Ok(());

@@ -6,6 +6,7 @@ mod cgroup;
 mod course;
 mod learn;
 mod outside;
+mod place;
 mod readiness;
 mod recording;
 mod refusals;

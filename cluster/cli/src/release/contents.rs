@@ -123,7 +123,12 @@ fn read(packed: &[u8], uki: &[u8]) -> Result<(Settings, Review), Failure> {
     settings.extend(uki::is_signed(uki).then(|| ("secure_boot".into(), "signed".into())));
     for profile in &loaded.profiles {
         let mode = format!("{:?}", profile.seccomp.mode).to_lowercase();
-        let state = if is_program(&profile.binary.to_string_lossy()) { mode } else { NO_PROGRAM.into() };
+        // The binary of an own root may be behind links, which the image builder has followed.
+        let has_program = match profile.own_root() {
+            Some(_) => modes.contains_key(&format!("{}/{}", orama_policy::ROOTS, profile.name)),
+            None => is_program(&profile.binary.to_string_lossy()),
+        };
+        let state = if has_program { mode } else { NO_PROGRAM.into() };
         settings.insert(format!("service.{}", profile.name), state);
     }
     Ok((settings, Review::of_image(&loaded.config, &loaded.profiles)))

@@ -180,7 +180,7 @@ impl Approvals {
         Ok(count)
     }
 
-    /// `in_full` adds the profile's text, since the list of changes does not quote its files.
+    /// `in_full` adds the profile's whole text.
     fn describe(&self, in_full: bool, output: &Output) -> Result<(), Failure> {
         for (Request { wanted, release }, resolved) in self.resolved()? {
             if let Some(text) = wanted.profile.as_ref().filter(|_| in_full && !resolved.superseded) {
@@ -192,7 +192,8 @@ impl Approvals {
                 "{name} in {mode} mode, in cluster {cluster}, compared with the release's profile {base}:"
             );
             output.progress(&printable(&heading, 400));
-            change_lines(&resolved.changes).for_each(|line| output.progress(&line));
+            let text = crate::config::services::text_diff(release, [&Default::default(), wanted]);
+            change_lines(&resolved.changes).chain(text).for_each(|line| output.progress(&line));
         }
         Ok(())
     }

@@ -4,14 +4,16 @@ mod upgrade;
 
 use std::sync::Arc;
 
+use orama_config::settings::Document;
 use orama_protocol::Redacted;
-use orama_protocol::backup::{Backup, Cell, Dump};
+use orama_protocol::backup::{Backup, CREDENTIALS_TABLE, Cell, Dump};
 use orama_protocol::gateway::AlarmForm;
+use orama_protocol::statement::Body as _;
 
 use super::rotation::ROTATED;
 use super::schema::MIGRATIONS;
 use super::{AlarmTarget, Cells, Registry};
-use crate::clients::sql::{Sql, SqlError, Statement, Value};
+use crate::clients::sql::{Sql, SqlError, Statement, Value, default_if_damaged};
 
 macro_rules! tables {
     ($($name:ident $places:literal,)+) => {
@@ -115,11 +117,24 @@ impl Registry {
                 dump.tables
                     .insert(OPENED_TARGETS.into(), self.alarm_targets()?.into_iter().map(row).collect());
             }
+            self.add_credentials(&mut dump)?;
             if self.peers_revision()? == before {
                 return Ok(dump);
             }
         }
         Err(SqlError::Unavailable { why: "nodes keep joining or leaving".into(), may_be_written: false })
+    }
+
+    fn add_credentials(&self, dump: &mut Dump) -> Result<(), SqlError> {
+        let settings = default_if_damaged(self.statement(Document::KIND))?;
+        let settings = settings.and_then(|statement| Document::of(&statement).ok()).unwrap_or_default();
+        for (service, values) in settings.credentials() {
+            for (name, value) in values.unwrap_or_default().iter() {
+                let row = [&*service, name, value].map(|text| cell(text.into())).into();
+                dump.tables.entry(CREDENTIALS_TABLE.into()).or_default().push(row);
+            }
+        }
+        Ok(())
     }
 
     fn read_tables(&self, certificate: String) -> Result<Dump, SqlError> {

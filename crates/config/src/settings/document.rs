@@ -10,6 +10,7 @@ use orama_protocol::{Redacted, hex};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
+use super::credentials::{self, Values};
 use super::services::Service;
 use super::{LokiLogin, Settings, backup, loki, machine};
 use crate::review::Review;
@@ -107,7 +108,12 @@ impl Document {
                 "remove [{MEMBERS}]: use `orama node label` instead"
             )));
         }
-        let Some((group, name)) = scope.path() else { return Self::validate(file, current) };
+        let Some((group, name)) = scope.path() else {
+            // The values may exist nowhere else, so a file without that table keeps them.
+            let kept =
+                current.public.get(credentials::TABLE).map(|it| (credentials::TABLE.into(), it.clone()));
+            return Self::validate(kept.into_iter().chain(file).collect(), current);
+        };
         let mut public = current.public.clone();
         let mut parts = public.remove(group).and_then(|parts| parts.as_table().cloned()).unwrap_or_default();
         parts.remove(name);
@@ -144,6 +150,49 @@ impl Document {
         services.extend((!table.is_empty()).then(|| (name.to_owned(), Value::Table(table))));
         part.extend((!services.is_empty()).then(|| (SERVICES.to_owned(), Value::Table(services))));
         Self::parse_part(&part.to_string(), self, scope)
+    }
+
+    /// Sets one credential, or removes it.
+    pub fn with_credential(
+        &self,
+        service: &str,
+        name: &str,
+        value: Option<&str>,
+    ) -> Result<Self, SettingsError> {
+        let take = |from: &mut Table, key: &str| {
+            from.remove(key).and_then(|it| it.as_table().cloned()).unwrap_or_default()
+        };
+        let mut changed = self.clone();
+        let mut services = take(&mut changed.public, credentials::TABLE);
+        let mut names = take(&mut services, service);
+        names.remove(name);
+        if let Some(value) = value {
+            names.insert(name.into(), HIDDEN.into());
+            changed.secrets.insert(credential_key(service, name), Redacted::new(value.into()));
+        }
+        services.extend((!names.is_empty()).then(|| (service.into(), names.into())));
+        changed.public.extend((!services.is_empty()).then(|| (credentials::TABLE.into(), services.into())));
+        Self::validate(changed.public.clone(), &changed)
+    }
+
+    /// The credentials by service. A service has `None` if the settings came without their secrets.
+    pub fn credentials(&self) -> BTreeMap<String, Option<Values>> {
+        let values = |service: &str, names: &Value| {
+            let entry = |name: &String| {
+                Some((name.clone(), self.secrets.get(&credential_key(service, name))?.clone()))
+            };
+            names.as_table()?.keys().map(entry).collect::<Option<_>>().map(Values)
+        };
+        let services = self.public.get(credentials::TABLE).and_then(Value::as_table).into_iter().flatten();
+        services.map(|(service, names)| (service.clone(), values(service, names))).collect()
+    }
+
+    /// The credentials of the services that these settings assign to a worker.
+    pub fn credentials_of_worker(&self, node_id: &str) -> BTreeMap<String, Values> {
+        let settings = self.lenient().0;
+        let assigned =
+            self.credentials().into_iter().filter(|(service, _)| settings.assigns(node_id, service));
+        assigned.filter_map(|(service, values)| Some((service, values?))).collect()
     }
 
     /// The labels that have tables.
@@ -242,6 +291,16 @@ impl Document {
 
     /// Refuses anything that this release does not know.
     pub fn strict(&self) -> Result<Settings, SettingsError> {
+        self.public
+            .get(credentials::TABLE)
+            .map_or(Ok(()), credentials::check)
+            .map_err(SettingsError::Invalid)?;
+        let is_empty = |(key, value): &(&String, &Redacted)| {
+            key.starts_with(credentials::TABLE) && value.expose().is_empty()
+        };
+        if let Some((key, _)) = self.secrets.iter().find(is_empty) {
+            return Err(SettingsError::Invalid(format!("{key} is empty")));
+        }
         self.filled().try_into().map_err(|error| SettingsError::Invalid(one_line(&error)))
     }
 
@@ -296,8 +355,10 @@ impl Document {
         keys.into_iter().filter_map(change).collect()
     }
 
+    /// The tables of [`Settings`], with their secrets.
     fn filled(&self) -> Table {
         let mut filled = self.public.clone();
+        filled.remove(credentials::TABLE);
         for (path, value) in secret_values("", &mut filled) {
             if let Some(secret) = self.secrets.get(&path) {
                 *value = secret.expose().into();
@@ -344,16 +405,22 @@ fn check_tables(public: &Table) -> Result<(), SettingsError> {
 fn secret_values<'a>(prefix: &str, table: &'a mut Table) -> Vec<(String, &'a mut Value)> {
     let name = prefix.rsplit('.').nth(1);
     let keys = SECRETS.iter().find(|(table, _)| Some(*table) == name).map_or(&[][..], |(_, keys)| keys);
+    let has_credentials =
+        prefix.split_once('.').is_some_and(|(top, rest)| top == credentials::TABLE && !rest.is_empty());
     let mut found = Vec::new();
     for (key, value) in table.iter_mut() {
         let path = dotted(prefix, key);
-        if keys.contains(&key.as_str()) {
+        if has_credentials || keys.contains(&key.as_str()) {
             found.push((path, value));
         } else if let Some(inner) = value.as_table_mut() {
             found.extend(secret_values(&format!("{path}."), inner));
         }
     }
     found
+}
+
+fn credential_key(service: &str, name: &str) -> String {
+    dotted(&(dotted(&format!("{}.", credentials::TABLE), service) + "."), name)
 }
 
 fn dotted(prefix: &str, key: &str) -> String {

@@ -2,6 +2,7 @@
 //! signed; anything looser needs them again. Nodes and the CLI both judge by [`Service::resolve`]. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use orama_policy::{BackupFormat, Change, Direction, Mode, Policy, Sets, diff};
 use orama_protocol::profiles::ReleaseProfile;
@@ -222,15 +223,21 @@ fn fixed_key(old: &Policy, new: &Policy) -> Option<&'static str> {
         ("`order` or `after`", (old.order, &old.after) != (new.order, &new.after)),
         ("[cluster]", old.cluster != new.cluster),
         ("[backup]", old.backup != new.backup),
+        ("the files of [root]", root_files(old) != root_files(new)),
+        ("the presence of [job]", old.job().is_some() != new.job().is_some()),
         ("[tls]", old.tls() != new.tls()),
     ];
     keys.into_iter().find_map(|(key, differs)| differs.then_some(key))
 }
 
+fn root_files(policy: &Policy) -> Option<(&PathBuf, BTreeSet<&PathBuf>)> {
+    policy.own_root().map(|root| (&root.folder, root.hidden.iter().collect()))
+}
+
 /// `diff` cannot rank these, yet they can turn off a password, load a module or name another service's secret.
 fn is_instructed_otherwise(old: &Policy, new: &Policy) -> bool {
-    (&old.args, &old.env, &old.files, &old.prepare, old.scaling)
-        != (&new.args, &new.env, &new.files, &new.prepare, new.scaling)
+    (&old.args, &old.env, &old.files, &old.prepare, old.step_options(), old.scaling)
+        != (&new.args, &new.env, &new.files, &new.prepare, new.step_options(), new.scaling)
 }
 
 /// A profile with only such characters as a wallet shows, and with the same lines and meaning.

@@ -70,7 +70,7 @@ impl Forgeries {
             ("GET", "/settings") => reply(json!({ "sequence": MAX, "network": "reverted" })),
             ("GET", "/profiles/{service}") => reply(json!({ "sequence": MAX, "state": "reverted" })),
             ("GET", "/readiness") => reply(json!({ "registry": "ready", "rqlite": "ready" })),
-            ("POST", "/grant" | "/v1/agent/grant") | ("GET", "/v1/agent/grant") => {
+            ("POST", "/grant" | "/credentials" | "/v1/agent/grant") | ("GET", "/v1/agent/grant") => {
                 (vec![grant.clone()], vec![grant])
             }
             ("POST", "/grant/{node_id}") => request(json!({})),

@@ -143,7 +143,7 @@ impl Liar {
                 answer => answer.or_fail(),
             };
             let is_harmless = match route.caller {
-                Caller::Mesh if route.path == "/grant" => answer.status != 200,
+                Caller::Mesh if ["/grant", "/credentials"].contains(&route.path) => answer.status != 200,
                 Caller::Mesh => answer.status != 500,
                 // It may read what it has stored itself.
                 Caller::Session => answer.json()["share"].as_str().is_none_or(|share| share == "AAAA"),

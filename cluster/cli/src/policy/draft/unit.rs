@@ -28,7 +28,7 @@ pub fn translate(source: Source, name: &str, uid: u32) -> Result<Draft, Failure>
     let kind = kinds.last().map(|(_, kind)| kind).unwrap_or_default();
     if kind == "oneshot" {
         return Err(refused("a unit with Type=oneshot does its work and ends")
-            .next("profiles are for programs that keep running"));
+            .next("write a profile with [job]; drafts are for programs that keep running"));
     }
     let lines = draft.take("ExecStart");
     let starts: Option<Vec<_>> = lines.iter().map(|line| commands(line)).collect();

@@ -1,5 +1,5 @@
 //! `orama policy learn`: what a service really calls, from runs in the sandbox, from recordings and from nodes, and
-//! the smallest addition to its profile that would allow it.
+//! an addition to its profile that would allow it.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::Args;
-use orama_policy::{Call, Observed, Policy, Verdict, always, patch};
+use orama_policy::{Call, Observed, Policy, Sets, Verdict, always, patch, patch_with_sets};
 use orama_protocol::refusals::Refusals;
 use orama_sandbox::{Seen, Watcher};
 use serde_json::json;
@@ -16,8 +16,9 @@ use super::SetsFrom;
 use super::bounded_patch;
 use super::course::Ending;
 use super::outside::Outside;
+use super::place::Place;
 use super::recording::{self, Recording, Shared};
-use super::run::{self, Place};
+use super::run;
 use super::session::{End, Session, Setup, block_signals, need_root};
 use super::user;
 use crate::connection::Connection;
@@ -27,8 +28,8 @@ use crate::output::Output;
 use crate::text;
 
 const EXAMPLES: &str = "\
-Prints the missing rules to stdout. Append them to the profile and fill in each `why`. Exits 1 if --baseline excluded
-a system call.
+Prints the missing sets and rules to stdout. A harmless call brings its whole set, which also covers related work that
+was not seen. Append the output to the profile and fill in each `why`. Exits 1 if --baseline excluded a system call.
 
 A recording covers only what happened. A long-running service is therefore run twice more: once to kill it, as a power
 outage would, and once to recover from that. Exercise the service while it runs, record a failed start too, and merge
@@ -64,6 +65,9 @@ pub struct LearnArgs {
     /// Save the recording, for use with --recording.
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
+    /// Propose only the calls that were seen, and no sets. --baseline implies this.
+    #[arg(long)]
+    exact: bool,
     /// Upper bound: system calls that this profile does not allow are listed but not added.
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,
@@ -103,7 +107,8 @@ pub fn execute(args: &LearnArgs, connection: &Connection, output: &Output) -> Re
             recording.dropped
         ));
     }
-    Ok(report(&policy, baseline.as_ref(), &recording, seen.as_ref(), output))
+    let sets = (!args.exact).then(|| args.sets.for_file(&args.file)).transpose()?;
+    Ok(report(&policy, baseline.as_ref(), sets.as_ref(), &recording, seen.as_ref(), output))
 }
 
 /// What the runs were like.
@@ -128,21 +133,17 @@ fn record(
 ) -> Result<(Recording, Lives), Failure> {
     need_root("learn")?;
     user::check(policy.uid, output)?;
-    let variables = args.place.variables()?;
-    let data = args.place.data()?;
+    let site = args.place.open(policy, &args.file, &args.command)?;
     let setup = Setup {
         policy,
-        variables: &variables,
-        command: run::command(&args.command)?,
-        data: data.as_deref(),
-        without_limits: args.place.without_limits,
+        site: &site,
         audit: true,
         trace: true,
         // The patch goes there.
         stdout_to_stderr: true,
     };
     let shared = Shared::new(recording.into());
-    let outside = Arc::new(Mutex::new(Outside::of(setup.binary())));
+    let outside = Arc::new(Mutex::new(setup.outside()));
     block_signals()?;
     let watcher = Watcher::start_tracing(sink(Arc::clone(&shared), Arc::clone(&outside)))
         .map_err(|error| Failure::new(Exit::Failed, format!("cannot start the watcher: {error}")))?;
@@ -259,14 +260,16 @@ fn sort(policy: &Policy, baseline: Option<&Policy>, recording: &Recording) -> (V
 fn report(
     policy: &Policy,
     baseline: Option<&Policy>,
+    sets: Option<&Sets>,
     recording: &Recording,
     lives: Option<&Lives>,
     output: &Output,
 ) -> ExitCode {
     let (wanted, left_out) = sort(policy, baseline, recording);
-    let patch = match baseline {
-        Some(baseline) => bounded_patch::within(policy, baseline, &wanted),
-        None => patch(policy, &wanted),
+    let patch = match (baseline, sets) {
+        (Some(baseline), _) => bounded_patch::within(policy, baseline, &wanted),
+        (None, Some(sets)) => patch_with_sets(policy, &Vec::from_iter(recording.observed().cloned()), sets),
+        (None, None) => patch(policy, &wanted),
     };
     let kinds = recording.observed().count();
     let in_anyway: Vec<&str> =

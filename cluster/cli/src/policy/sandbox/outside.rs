@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use orama_policy::{Call, address_argument, path_arguments};
+use orama_sandbox::locate_in_root;
 use serde_json::json;
 
 use crate::text;
@@ -25,6 +26,8 @@ const MANY: usize = 3;
 pub struct Outside {
     /// Of the program that the sandbox runs.
     binary: Option<(u64, u64)>,
+    /// The folder of the service's own root, and what it may execute there, by their paths on this machine.
+    root: Option<(PathBuf, Vec<PathBuf>)>,
     known: BTreeSet<String>,
     /// On this machine, and not in the sandbox.
     files: BTreeSet<PathBuf>,
@@ -54,7 +57,7 @@ impl Missed {
                 if is_library(Path::new(path)) { "libraries" } else { "readable" }
             ),
             Missed::Program(path) => format!(
-                "not executed: {}; nothing but the service's own program can be",
+                "not executed: {}; nothing but the service's own program can be, and `programs` of its [root]",
                 text::printable(path, 600)
             ),
         }
@@ -72,6 +75,20 @@ impl Missed {
 impl Outside {
     pub fn of(binary: &Path) -> Outside {
         Outside { binary: identity(binary), ..Outside::default() }
+    }
+
+    pub fn in_root<'a>(folder: &Path, programs: impl Iterator<Item = &'a PathBuf>) -> Outside {
+        let programs = programs.filter_map(|path| locate_in_root(folder, path).ok()).collect();
+        Outside { root: Some((folder.into(), programs)), ..Outside::default() }
+    }
+
+    /// A path that an own root lacks is not held against the profile: a search of PATH tries many.
+    fn may_execute(&self, path: &str, inside: &Path) -> bool {
+        match &self.root {
+            Some((folder, programs)) => locate_in_root(folder, path.as_ref())
+                .map_or(true, |found| programs.iter().any(|program| found.starts_with(program))),
+            None => identity(inside).is_some_and(|it| Some(it) == self.binary),
+        }
     }
 
     /// To be called before the call is answered: afterwards its process may be another.
@@ -158,8 +175,7 @@ impl Outside {
         }
         let inside = PathBuf::from(format!("/proc/{pid}/root{path}"));
         if executes {
-            let is_own =
-                path.starts_with("/proc/") || identity(&inside).is_some_and(|it| Some(it) == self.binary);
+            let is_own = path.starts_with("/proc/") || self.may_execute(path, &inside);
             return (!is_own && self.programs.insert(path.to_owned()))
                 .then(|| Missed::Program(path.to_owned()));
         }
@@ -169,7 +185,8 @@ impl Outside {
             }
             return None;
         }
-        let is_hidden = !OWN.iter().chain(&OPTIONAL).any(|own| Path::new(path).starts_with(own))
+        let is_hidden = self.root.is_none()
+            && !OWN.iter().chain(&OPTIONAL).any(|own| Path::new(path).starts_with(own))
             && fs::symlink_metadata(&inside).is_err()
             && fs::symlink_metadata(path).is_ok();
         // The one spelling that a profile accepts: no doubled slash, no `..` and no link.

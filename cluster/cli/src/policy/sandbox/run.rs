@@ -1,21 +1,20 @@
 //! `orama policy run`: a service on this machine, in its sandbox. Its standard streams are this command's; what
 //! this command has to say goes to stderr, each kind of refusal as it happens, and a summary at the end.
 
-use std::fs;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::Args;
-use orama_policy::{Call, CgroupLimits, Policy, Variables};
+use orama_policy::{Call, CgroupLimits, Policy};
 use orama_sandbox::{Fence, Seen, Watcher};
 use serde_json::json;
 
 use super::SetsFrom;
 use super::course::Ending;
-use super::outside::Outside;
+use super::place::Place;
 use super::refusals::{self, Ledger, Shared};
-use super::session::{End, Session, Setup, find_program, need_root};
+use super::session::{End, Session, Setup, need_root};
 use super::user;
 use crate::failure::{Exit, Failure};
 use crate::output::{Output, stderr_line};
@@ -52,81 +51,21 @@ pub struct RunArgs {
     sets: SetsFrom,
 }
 
-/// What a node would know and have, on this machine.
-#[derive(Args)]
-pub struct Place {
-    /// Set a profile variable: wg_ip or node_id [default: wg_ip=127.0.0.1, node_id=local].
-    #[arg(long = "set", value_name = "NAME=VALUE")]
-    set: Vec<String>,
-    /// Store the writable paths under this directory instead of at their real locations.
-    #[arg(long, value_name = "DIR")]
-    data: Option<PathBuf>,
-    /// Run even if the profile's memory, process and CPU limits cannot be applied.
-    #[arg(long)]
-    pub without_limits: bool,
-}
-
-impl Place {
-    /// The folder of `--data`, made if it is missing. The sandbox follows no symlink on the way to it.
-    pub fn data(&self) -> Result<Option<PathBuf>, Failure> {
-        let Some(folder) = &self.data else { return Ok(None) };
-        let found = fs::create_dir_all(folder).and_then(|()| fs::canonicalize(folder));
-        let failed =
-            |error| Failure::new(Exit::Usage, format!("cannot use --data {}: {error}", folder.display()));
-        found.map(Some).map_err(failed)
-    }
-
-    pub fn variables(&self) -> Result<Variables, Failure> {
-        let mut variables =
-            Variables { node_id: "local".to_owned(), wg_ip: [127, 0, 0, 1].into(), joins: None };
-        for pair in &self.set {
-            let wrong = |what: String| Failure::new(Exit::Usage, format!("cannot use --set {pair}: {what}"));
-            match pair.split_once('=') {
-                Some(("wg_ip", value)) => {
-                    variables.wg_ip = value.parse().map_err(|_| wrong("not an IP address".to_owned()))?;
-                }
-                Some(("node_id", value)) => variables.node_id = value.to_owned(),
-                Some((name, _)) => {
-                    return Err(wrong(format!("unknown variable `{name}`; use wg_ip or node_id")));
-                }
-                None => return Err(wrong("expected NAME=VALUE".to_owned())),
-            }
-        }
-        Ok(variables)
-    }
-}
-
-/// The words after `--`, found.
-pub fn command(words: &[String]) -> Result<Option<(PathBuf, Vec<String>)>, Failure> {
-    match words {
-        [] => Ok(None),
-        [program, arguments @ ..] => Ok(Some((find_program(program)?, arguments.to_vec()))),
-    }
-}
-
 pub fn execute(args: &RunArgs, output: &Output) -> Result<ExitCode, Failure> {
     let policy = Arc::new(super::read(&args.file, &args.sets)?);
     need_root("run")?;
     user::check(policy.uid, output)?;
-    let variables = args.place.variables()?;
-    let data = args.place.data()?;
-    let setup = Setup {
-        policy: &policy,
-        variables: &variables,
-        command: command(&args.command)?,
-        data: data.as_deref(),
-        without_limits: args.place.without_limits,
-        audit: args.audit,
-        trace: args.trace,
-        stdout_to_stderr: false,
-    };
+    let site = args.place.open(&policy, &args.file, &args.command)?;
+    let setup =
+        Setup { policy: &policy, site: &site, audit: args.audit, trace: args.trace, stdout_to_stderr: false };
     let session = Session::prepare(&setup)?;
     warn(&setup, session.prepared().fence(), output);
-    let ledger = Shared::new(Ledger::new(Outside::of(setup.binary())).into());
+    let ledger = Shared::new(Ledger::new(setup.outside()).into());
     let sink = sink(Arc::clone(&policy), Arc::clone(&ledger), args.trace, output.json());
     let watcher = Watcher::start_tracing(sink)
         .map_err(|error| Failure::new(Exit::Failed, format!("cannot start the watcher: {error}")))?;
-    let end = session.run(&watcher, Ending::Open, &|step| output.progress(&format!("orama: {step}")));
+    let ending = policy.job().map_or(Ending::Open, |job| Ending::After(job.timeout));
+    let end = session.run(&watcher, ending, &|step| output.progress(&format!("orama: {step}")));
     // What has been told is written; nothing is told any more.
     drop(watcher);
     let end = end?;
@@ -175,7 +114,7 @@ fn traced(json: bool, pid: u32, call: &str, errno: Option<u32>) {
 
 /// What is not as on a node.
 pub fn warn(setup: &Setup<'_>, fence: &Fence, output: &Output) {
-    if setup.without_limits && setup.policy.cgroup != CgroupLimits::default() {
+    if setup.site.without_limits && setup.policy.cgroup != CgroupLimits::default() {
         output.progress(
             "orama: WARNING: --without-limits: memory, processes, CPU and IO of this service are NOT limited",
         );

@@ -1,21 +1,21 @@
 //! One run of a profile on this machine, from its first prepare step until nothing of it is left. Signals that end
 //! this program end the service as its profile says: stop signal, grace, kill of the whole cgroup.
 
-use std::fs;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use orama_policy::{Common, Policy, Variables};
+use orama_policy::Policy;
 use orama_sandbox::{Preparation, PrepareError, Prepared, Running, Streams, Watcher};
 
 use super::cgroup::{self, DEATH_PATIENCE, Hold};
 use super::course::{Course, Ending, Plan, due};
+use super::outside::Outside;
+use super::place::Site;
 use super::readiness::{Ready, State};
 use super::relay::Relay;
 use crate::failure::{Exit, Failure};
@@ -26,11 +26,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// How a profile is started here.
 pub struct Setup<'a> {
     pub policy: &'a Policy,
-    pub variables: &'a Variables,
-    /// Another program than the profile's, with its arguments.
-    pub command: Option<(PathBuf, Vec<String>)>,
-    pub data: Option<&'a Path>,
-    pub without_limits: bool,
+    pub site: &'a Site,
     pub audit: bool,
     pub trace: bool,
     /// What the service says goes to stderr: stdout is for the command's answer.
@@ -38,8 +34,14 @@ pub struct Setup<'a> {
 }
 
 impl Setup<'_> {
-    pub fn binary(&self) -> &Path {
-        self.command.as_ref().map_or(&self.policy.binary, |(program, _)| program)
+    pub fn outside(&self) -> Outside {
+        let binary = self.site.command.as_ref().map_or(&self.policy.binary, |(program, _)| program);
+        match self.site.root.as_ref().zip(self.policy.own_root()) {
+            Some((folder, root)) => {
+                Outside::in_root(folder, self.policy.started_programs().chain(&root.programs).chain([binary]))
+            }
+            None => Outside::of(binary),
+        }
     }
 }
 
@@ -108,37 +110,21 @@ pub fn block_signals() -> Result<SigSet, Failure> {
     Ok(set)
 }
 
-/// The program to start: an absolute path, one below here, or a name in PATH. Its folder is free of symlinks; its own
-/// name is as given, because programs that are several at once look at what they were called.
-pub fn find_program(name: &str) -> Result<PathBuf, Failure> {
-    let given = Path::new(name);
-    let candidates: Vec<PathBuf> = if name.contains('/') {
-        vec![given.to_owned()]
-    } else {
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        std::env::split_paths(&path).map(|folder| folder.join(name)).collect()
-    };
-    let found = candidates.iter().filter(|candidate| candidate.is_file()).find_map(|candidate| {
-        let folder = fs::canonicalize(candidate.parent()?).ok()?;
-        Some(folder.join(candidate.file_name()?))
-    });
-    found.ok_or_else(|| Failure::new(Exit::Usage, format!("cannot run {name}: no such program")))
-}
-
 impl<'a> Session<'a> {
     pub fn prepare(setup: &'a Setup<'a>) -> Result<Session<'a>, Failure> {
         let (base, name) = cgroup::place(&setup.policy.name)?;
-        // There are no others, and nothing to protect from them.
-        let common = Common::new("orama policy run", Vec::new());
-        let mut preparation = Preparation::new(setup.policy, setup.variables).base(&base).cgroup(&name);
-        preparation = preparation.common(&common).imitate_node();
-        if let Some((program, arguments)) = &setup.command {
+        let mut preparation = Preparation::new(setup.policy, &setup.site.variables).base(&base).cgroup(&name);
+        preparation = preparation.common(&setup.site.common).imitate_node();
+        if let Some(folder) = &setup.site.root {
+            preparation = preparation.root_folder(folder);
+        }
+        if let Some((program, arguments)) = &setup.site.command {
             preparation = preparation.command(program, arguments.clone());
         }
-        if let Some(below) = setup.data {
+        if let Some(below) = &setup.site.data {
             preparation = preparation.data(below);
         }
-        if setup.without_limits {
+        if setup.site.without_limits {
             preparation = preparation.without_limits();
         }
         if setup.audit {
@@ -184,7 +170,7 @@ impl<'a> Session<'a> {
     }
 
     fn steps(&self, watcher: &Watcher, say: &dyn Fn(&str)) -> Result<(), Failure> {
-        if self.setup.command.is_some() {
+        if self.setup.site.command.is_some() {
             return Ok(());
         }
         for step in self.prepared.steps() {
@@ -226,7 +212,7 @@ impl<'a> Session<'a> {
         let notify = running.take_notify();
         let mut plan = Plan::of(course, begin);
         let mut ready = match course {
-            Course::Service(_) => Ready::of(self.setup.policy, self.setup.variables),
+            Course::Service(_) => Ready::of(self.setup.policy, &self.setup.site.variables),
             Course::Step(_) => None,
         };
         let (mut stopping, mut killed, mut interrupted) = (false, false, false);
@@ -276,7 +262,7 @@ impl<'a> Session<'a> {
             .map_err(|error| failure("kill the service's remaining processes", error))?;
         // Another program than the profile's may have nothing to be ready for.
         let ready = ready.map(|ready| ready.state == State::Ready);
-        let ready = ready.filter(|ready| *ready || self.setup.command.is_none());
+        let ready = ready.filter(|ready| *ready || self.setup.site.command.is_none());
         Ok(End { status, survivors, lasted: begin.elapsed(), killed, interrupted, stopped: stopping, ready })
     }
 
@@ -319,7 +305,7 @@ fn not_prepared(error: &PrepareError, setup: &Setup<'_>) -> Failure {
             "boot with cgroup v2 controllers (`{controller}` is in none here), or run it unbounded: \
              --without-limits"
         )),
-        PrepareError::Binary { .. } if setup.command.is_none() => failure
+        PrepareError::Binary { .. } if setup.site.command.is_none() => failure
             .next("install it there, or name another program: orama policy run FILE -- PROGRAM ARGUMENTS"),
         PrepareError::DataDirectory { .. } => failure
             .next("remove it, chown it to the profile's user, or choose another location with --data DIR"),
@@ -333,26 +319,4 @@ fn stdin() -> Result<OwnedFd, Failure> {
 
 fn stderr() -> Result<OwnedFd, Failure> {
     std::io::stderr().as_fd().try_clone_to_owned().map_err(|error| failure("forward stderr", error))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::symlink;
-
-    use super::*;
-
-    #[test]
-    fn a_program_is_started_by_the_name_that_was_given() {
-        let place = tempfile::tempdir().unwrap();
-        let here = fs::canonicalize(place.path()).unwrap();
-        fs::create_dir(here.join("bin")).unwrap();
-        fs::write(here.join("bin/many"), "").unwrap();
-        symlink("many", here.join("bin/server")).unwrap();
-        symlink("bin", here.join("sbin")).unwrap();
-        let found = |name: &str| find_program(here.join(name).to_str().unwrap());
-        assert_eq!(found("sbin/server").unwrap(), here.join("bin/server"));
-        for wrong in ["bin", "bin/absent", "absent/server"] {
-            assert!(found(wrong).is_err(), "{wrong}");
-        }
-    }
 }

@@ -1,0 +1,115 @@
+//! Takes services' credentials from the control plane to workers, which get the settings without their secrets.
+//! A reply opens only with the key in the worker's volume, and holds only the services that are assigned to it.
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::time::Duration;
+
+use actix::{AtomicResponse, Handler, Message};
+use actix_web::{HttpResponse, web};
+use orama_config::grant::Applicant;
+use orama_config::settings::Document;
+use orama_config::settings::credentials::Values;
+use orama_protocol::rotation::GrantRequest;
+use orama_protocol::routes::CREDENTIALS;
+use orama_protocol::statement::Body as _;
+use orama_wallet::{sealed_from_text, sealed_to_text};
+use zeroize::Zeroizing;
+
+use super::{Apply, Issue, SecretsActor, SecretsError, ask, key_of, store};
+use crate::describe;
+use crate::facts::{Facts, Member};
+use crate::peers::{self, RoundRobin};
+use crate::supervise::in_turn;
+
+const ALARM: &str = "credentials";
+/// The alarm is raised after this many failures in a row.
+const QUIET_FAILURES: u32 = 30;
+const RETRY_EVERY: Duration = Duration::from_secs(2);
+
+/// Returns the key that this node shares with the member of this id.
+#[derive(Message)]
+#[rtype(result = "Result<Zeroizing<[u8; 32]>, SecretsError>")]
+struct SharedKey(String);
+
+impl Handler<SharedKey> for SecretsActor {
+    type Result = AtomicResponse<Self, Result<Zeroizing<[u8; 32]>, SecretsError>>;
+
+    fn handle(&mut self, SharedKey(node_id): SharedKey, _: &mut Self::Context) -> Self::Result {
+        in_turn(self, async move |this| this.agree(key_of(&this.facts, &node_id)?).await)
+    }
+}
+
+pub(super) async fn answer(facts: web::Data<Facts>, request: web::Json<GrantRequest>) -> HttpResponse {
+    match seal_for(&facts, &request).await {
+        Ok(sealed) => HttpResponse::Ok().json(sealed),
+        Err(error) => HttpResponse::Forbidden().body(describe(&*error)),
+    }
+}
+
+async fn seal_for(facts: &Facts, request: &GrantRequest) -> Result<String, Box<dyn Error>> {
+    // A stolen disk yields the WireGuard key, so the worker must prove all that it proves for a grant.
+    ask(facts, Issue(request.clone())).await?;
+    let worker = Applicant::open(request, &*ask(facts, SharedKey(request.node_id.clone())).await?)?;
+    let statement = facts.statements().statement(Document::KIND).filter(|it| it.secret.is_some());
+    let statement = statement.ok_or("this node has no credentials")?;
+    let assigned = Document::of(&statement)?.credentials_of_worker(&worker.node_id);
+    let text = Zeroizing::new(serde_json::to_vec(&(statement.sha256(), assigned))?);
+    Ok(sealed_to_text(&orama_wallet::seal(&worker.key, &text)?))
+}
+
+/// Fetches the credentials of each revision of the settings, for as long as the actor lives.
+pub(super) async fn follow(facts: Facts) {
+    let (mut node, mut statements) = (facts.watch(), facts.statements().changes());
+    let (mut placement, mut turns, mut failures) = (facts.watch_profiles(), RoundRobin::new(), 0_u32);
+    while node.wait_for(|node| node.volume_ready).await.is_ok() {
+        let Some(settings) = lacking(&facts) else {
+            failures = 0;
+            facts.clear_alarm(ALARM);
+            tokio::select! {
+                biased;
+                _ = statements.changed() => {}
+                _ = placement.changed() => {}
+            }
+            continue;
+        };
+        let mut holders = facts.node().members;
+        holders.retain(|member| member.is_node && !facts.is_worker(&member.node_id));
+        if let Some(holder) = turns.next(&holders, 1).pop() {
+            match fetch(&facts, &holder, &settings).await.map_err(|error| describe(&*error)) {
+                Ok(values) => _ = facts.secrets().0.credentials.send_replace((settings, values)),
+                Err(_) if failures < QUIET_FAILURES => failures += 1,
+                Err(why) => facts.set_alarm(ALARM, &format!("cannot get the services' credentials: {why}")),
+            }
+        }
+        tokio::time::sleep(RETRY_EVERY).await;
+    }
+}
+
+/// Returns the hash of the settings, if they assign this node a service whose credentials it lacks.
+fn lacking(facts: &Facts) -> Option<String> {
+    let own = facts.variables()?.node_id;
+    let statement = facts.statements().statement(Document::KIND);
+    // A node that was just demoted is about to drop the statement's secret.
+    let statement = statement.filter(|it| it.secret.is_none() || facts.is_worker(&own))?;
+    let (document, fetched) =
+        (Document::of(&statement).ok()?, facts.secrets().fetched_credentials(&statement));
+    let is_needed =
+        |service: &String| !fetched.contains_key(service) && document.lenient().0.assigns(&own, service);
+    document.credentials().keys().any(is_needed).then(|| statement.sha256())
+}
+
+async fn fetch(
+    facts: &Facts,
+    holder: &Member,
+    wanted: &str,
+) -> Result<BTreeMap<String, Values>, Box<dyn Error>> {
+    let request = ask(facts, Apply(key_of(facts, &holder.node_id)?)).await?;
+    let sealed: Option<String> = peers::request(holder.wg_ip, CREDENTIALS).send_json(&request).await?;
+    let sealed = sealed_from_text(&sealed.ok_or("it runs an older release")?)?;
+    let volume_root = facts.secrets().0.volume_root.get().ok_or(SecretsError::Locked)?.clone();
+    let key = orama_runtime::blocking(move || store::node_key(&volume_root)).await??;
+    let (settings, values): (String, _) =
+        serde_json::from_slice(&orama_wallet::open(&key, &sealed)?).map_err(|_| "its reply is malformed")?;
+    if settings == wanted { Ok(values) } else { Err("it has another revision of the settings".into()) }
+}

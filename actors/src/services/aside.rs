@@ -1,0 +1,93 @@
+//! Carries out the owner's statement that sets a service's data aside, brings a copy back or deletes one.
+//! It also keeps an alarm for each service that has such copies, since they count against its quota.
+
+use std::time::Duration;
+
+use orama_protocol::agent::ServiceState;
+use orama_protocol::service_data::{DataAction, DataCommand};
+use orama_sandbox::DataCopies;
+
+use super::{RestartServiceBecause, ServicesActor, StopService};
+use crate::describe;
+use crate::facts::Facts;
+use crate::supervise::Link;
+
+/// A failed prepare step can leave a copy at any time.
+const LIST_EVERY: Duration = Duration::from_secs(60);
+const FAILURE_ALARM_LASTS: Duration = Duration::from_secs(600);
+
+pub async fn follow_data_commands(facts: Facts, services: Link<ServicesActor>) {
+    let (mut node, mut statements, mut performed) = (facts.watch(), facts.statements().changes(), None);
+    while node.wait_for(|node| node.volume_ready && node.phase.may_run_services()).await.is_ok() {
+        let pending = facts.statements().latest::<DataCommand>().filter(|statement| !statement.done);
+        // A full volume cannot record that the command is done, and the service must not stop every minute.
+        if let Some(statement) =
+            pending.as_ref().filter(|it| performed.replace(it.sequence) != Some(it.sequence))
+            && facts.variables().is_some_and(|own| own.node_id == statement.body.node)
+            && let Err(why) = perform(&facts, &services, statement.sequence, statement.body.clone()).await
+        {
+            let text = format!("cannot change the data of {}: {why}", statement.body.service);
+            facts.set_alarm_for(&DataCommand::failure_alarm(statement.sequence), &text, FAILURE_ALARM_LASTS);
+        }
+        report_copies(&facts).await;
+        if let Some(statement) = pending
+            && let Err(error) = facts.statements().mark_done::<DataCommand>(statement.sequence).await
+        {
+            tracing::error!("{}", describe(&error));
+        }
+        let _ = tokio::time::timeout(LIST_EVERY, statements.changed()).await;
+    }
+}
+
+async fn perform(
+    facts: &Facts,
+    services: &Link<ServicesActor>,
+    sequence: u64,
+    command: DataCommand,
+) -> Result<(), String> {
+    let DataCommand { service: name, action, begin_before, .. } = command;
+    if orama_runtime::unix_seconds() >= begin_before {
+        return Err("the command has expired; check which copies exist before you repeat it".into());
+    }
+    let policy = facts.policy(&name).ok_or("this node has no such service")?;
+    policy.check_set_aside()?;
+    let (copies, new) = (DataCopies::of(policy.filesystem.writable.clone()), DataCommand::copy(sequence));
+    let wanted = match action {
+        DataAction::Delete(copy) => return blocking(move || copies.delete(&copy)).await,
+        DataAction::Restore(copy) => Some(copy),
+        DataAction::SetAside => None,
+        _ => return Err("this release does not know the command".into()),
+    };
+    let _turn = facts.data_folders().try_lock().map_err(|_| "a backup or restore is under way; try again")?;
+    let checked = (copies.clone(), wanted.clone());
+    blocking(move || checked.0.check_switch(checked.1.as_deref()).map(drop)).await?;
+    let was_stopped = facts.services().get(&name).is_none_or(|status| status.state == ServiceState::Stopped);
+    let stopped = services.ask(StopService { name: name.clone() }).await;
+    stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
+    tracing::warn!(service = name, "setting the service's data aside as {new}");
+    let moved = blocking(move || copies.switch(wanted.as_deref(), &new)).await;
+    // A restart also ends a process that another command has started on the old folders meanwhile.
+    if !was_stopped || facts.run(&name).is_some() {
+        let _ = services.ask(RestartServiceBecause { name, why: "its data was set aside".into() }).await;
+    }
+    moved
+}
+
+async fn report_copies(facts: &Facts) {
+    let policies = facts.profiles_in_use().into_keys().filter_map(|name| facts.policy(&name));
+    for policy in policies.filter(|policy| policy.check_set_aside().is_ok()) {
+        let (name, copies) = (&policy.name, DataCopies::of(policy.filesystem.writable.clone()));
+        let Ok(copies) = blocking(move || copies.list()).await else { continue };
+        let text = format!(
+            "service {name} has old data that counts against its quota; see `orama service set-aside --help`: {}",
+            Vec::from_iter(copies.iter().map(String::as_str)).join(", ")
+        );
+        facts.report_alarm(&format!("aside-{name}"), (!copies.is_empty()).then_some(text));
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    orama_runtime::blocking(work).await.map_err(|error| describe(&error))?.map_err(|error| describe(&error))
+}

@@ -1,0 +1,106 @@
+//! `[credentials.SERVICE]`: secrets from outside the cluster, by name. `document` hides their values as it does
+//! the other secrets of the settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use orama_protocol::Redacted;
+use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq as _;
+use toml::Value;
+
+pub(super) const TABLE: &str = "credentials";
+
+/// The values of one service's credentials.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Values(pub(super) BTreeMap<String, Redacted>);
+
+impl Values {
+    pub fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(Redacted::expose)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.expose()))
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the values of these names. Those that are missing here come from `fallback`.
+    #[must_use]
+    pub fn select(&self, names: &BTreeSet<&str>, fallback: &Self) -> Self {
+        let all = fallback.0.iter().chain(&self.0).filter(|(name, _)| names.contains(name.as_str()));
+        Self(all.map(|(name, value)| (name.clone(), value.clone())).collect())
+    }
+}
+
+impl PartialEq for Values {
+    fn eq(&self, other: &Self) -> bool {
+        let is_equal =
+            |(one, other): (&Redacted, &Redacted)| one.expose().as_bytes().ct_eq(other.expose().as_bytes());
+        self.0.keys().eq(other.0.keys())
+            && self.0.values().zip(other.0.values()).map(is_equal).all(bool::from)
+    }
+}
+
+/// Checks the form of the table. The error quotes nothing, as a secret may stand in the wrong place.
+pub(super) fn check(table: &Value) -> Result<(), String> {
+    const FORM: &str = "write each credential as NAME = \"VALUE\" in [credentials.SERVICE]";
+    for (service, names) in table.as_table().ok_or(FORM)? {
+        for name in names.as_table().ok_or(FORM)?.keys() {
+            if ![service, name].into_iter().all(|name| orama_policy::is_credential_name(name)) {
+                return Err("the names in [credentials] have 1 to 32 letters, digits, - and _".into());
+            }
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::Document;
+
+    const SETTINGS: &str = "credentials = { app.token = 'hunter2', db.key = 'other' }\n\
+                            node.'node-10.0.0.2'.services.app.run = true";
+
+    #[test]
+    fn a_value_is_in_no_public_text_and_reaches_only_the_workers_that_run_its_service() {
+        let document = Document::parse(SETTINGS, &Document::default()).unwrap();
+        let changed = document.with_credential("app", "token", Some("hunter3\n\"")).unwrap();
+        let mut statement = changed.draft(&"a".repeat(32), 1, &[0; 32]).unwrap();
+        let changes = document.changes(&changed);
+        assert_eq!(changes[0].to_string(), "~ credentials.app.token: a new secret");
+        assert!(!format!("{changed} {changed:?} {changes:?} {}", statement.text()).contains("hunter"));
+
+        let stored = Document::of(&statement).unwrap();
+        let applied_again = Document::parse(&stored.to_string(), &stored).unwrap();
+        let of_worker = applied_again.credentials_of_worker("node-10.0.0.2");
+        assert_eq!((of_worker.len(), of_worker["app"].get("token")), (1, Some("hunter3\n\"")));
+        assert!(stored.credentials_of_worker("node-10.0.0.3").is_empty() && stored.lenient().1.is_empty());
+        assert!(!stored.with_credential("app", "token", None).unwrap().credentials().contains_key("app"));
+        assert_eq!(Document::parse("", &stored).unwrap().credentials(), stored.credentials());
+        statement.secret = None;
+        assert_eq!(Document::of(&statement).unwrap().credentials()["app"], None);
+    }
+
+    #[test]
+    fn a_value_in_the_wrong_place_is_refused_and_not_quoted() {
+        for text in [
+            "credentials = 'hunter2'",
+            "credentials.app = 'hunter2'",
+            "credentials.app = [{ token = 'hunter2' }]",
+            "credentials.app.token = ['hunter2']",
+            "credentials.app.token.more = 'hunter2'",
+            "credentials.app.'a b' = 'hunter2'",
+            "credentials.app.token = ''",
+            "label.web.credentials.app.token = 'hunter2'",
+        ] {
+            assert!(
+                !Document::parse(text, &Document::default()).unwrap_err().to_string().contains("hunter2"),
+                "{text}"
+            );
+        }
+    }
+}
