@@ -67,7 +67,7 @@ pub const PACKAGES: [(Need, &[&str]); 8] = [
             "python3-venv",     // other wallets, which crates/wallet is tested against
         ],
     ),
-    (Need::Linters, &["flake8"]),
+    (Need::Linters, &["flake8", "mypy"]),
     // What ours is measured against: sandboxes, updates, and a Debian.
     (Need::Bench, &["bsdiff", "bubblewrap", "crun", "runc", "wrk", "zstd"]),
 ];

@@ -30,7 +30,9 @@ const GUESTS: &str = "ORAMA_TEST_GUESTS";
 /// The modules that have Go source of ours outside a patch.
 const GO_MODULES: [&str; 2] = ["services/coredns", "services/olric"];
 /// The folders with Python source.
-const PYTHON_FOLDERS: [&str; 4] = ["actors", "cluster", "crates", "docs"];
+const PYTHON_FOLDERS: [&str; 5] = ["actors", "cluster", "crates", "dist", "docs"];
+/// The Python that ships is also type-checked. The libraries that it imports are not installed here.
+const TYPED_PYTHON: &str = "dist/share/orama/examples/notes/root/app";
 /// The tests of these packages run programs of others, and cargo builds a package's programs only for its own tests.
 const DEV: ([&str; 2], [&str; 3]) =
     (["orama-dev", "orama-sim"], ["orama", "orama-gateway", "vault-guardian"]);
@@ -231,7 +233,15 @@ fn flake8(workspace: &Workspace) -> Row {
     // E203 rejects the spaces that PEP 8 asks for in slices.
     command.args(["--max-line-length=160", "--extend-ignore=E203"]);
     command.current_dir(&workspace.root).args(PYTHON_FOLDERS);
-    step("style", "flake8", [command], SHORTEST_LIMIT)
+    let mut types = Command::new("mypy");
+    types.args([
+        "--disallow-untyped-defs",
+        "--ignore-missing-imports",
+        "--no-site-packages",
+        "--cache-dir=/dev/null",
+    ]);
+    types.current_dir(&workspace.root).arg(TYPED_PYTHON);
+    step("style", "flake8", [command, types], SHORTEST_LIMIT)
 }
 
 fn semver_checks(workspace: &Workspace) -> Row {

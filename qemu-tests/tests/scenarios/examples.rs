@@ -1,0 +1,96 @@
+//! The shipped examples, from Debian's packages: each runs enforced on a node through a day's events, and a
+//! profile that is learned from a start and one request survives the same work.
+
+pub mod kit;
+mod learning;
+
+use std::time::Duration;
+
+use orama_protocol::gateway::ServiceSecret;
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::OwnedCluster;
+use serde_json::Value;
+
+use self::kit::{Client, NODE};
+use crate::providers::unlock;
+
+/// In the order of their uids, in which each also follows the one that it needs.
+const EXAMPLES: [&str; 5] = ["nginx", "postgres", "notes", "node", "tomcat"];
+/// These have worker processes, and can be reloaded.
+const WITH_WORKERS: [&str; 3] = ["nginx", "postgres", "notes"];
+
+fn uid(name: &str) -> u32 {
+    (3101..).zip(EXAMPLES).find_map(|(uid, example)| (example == name).then_some(uid)).expect("an example")
+}
+
+#[test]
+fn nginx_postgresql_python_and_node_live_on_a_node() {
+    live_on_a_node("examples", &EXAMPLES[..4]);
+}
+
+/// Its root does not fit into one slot with the others.
+#[test]
+fn java_lives_on_a_node() {
+    live_on_a_node("examples-java", &EXAMPLES[4..]);
+}
+
+fn live_on_a_node(run: &str, names: &[&str]) {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let owned = &mut OwnedCluster::prepare(&artifacts, run, Image::Generic, 1).or_fail();
+    kit::unpack(owned.fleet.folder(), names);
+    kit::boot(owned, &artifacts.image(Image::Generic).or_fail(), names, 1);
+    let write = |owned: &OwnedCluster, value| {
+        each(owned, names, |client, name| drop(client.write(name, value).unwrap()))
+    };
+    let has_data = |owned: &OwnedCluster, event: &str| {
+        each(owned, names, |client, name| {
+            assert_eq!(owned.wait(name, || client.read(name)), "kept", "{name}")
+        });
+        owned.told(&format!("all have their data after {event}"));
+    };
+    each(owned, names, |client, name| client.work(name));
+    write(owned, "kept");
+
+    let network = owned.fleet.machine(0).inside().network().or_fail();
+    names.iter().for_each(|name| kit::kill_newest(&network, uid(name)));
+    drop(network);
+    has_data(owned, "a killed process");
+    for name in names.iter().filter(|name| WITH_WORKERS.contains(name)) {
+        owned.orama::<Value>(&["node", "command", "reload", NODE, "--service", name]).or_fail();
+    }
+    has_data(owned, "a reload");
+
+    owned.orama::<Value>(&["node", "command", "reboot", NODE, "--force", "--yes"]).or_fail();
+    owned.fleet.machine(0).wait_for("orama: rebooting", Duration::from_secs(300)).or_fail();
+    unlock(owned, 0, NODE);
+    has_data(owned, "a reboot");
+    owned.fleet.machine(0).power_cut().or_fail();
+    owned.fleet.machine(0).power_on().or_fail();
+    unlock(owned, 0, NODE);
+    has_data(owned, "a power cut");
+
+    let file = kit::path(owned.fleet.folder(), "all.tar");
+    owned.with_wallet(&["backup", "init"]).or_fail();
+    owned.orama::<Value>(&["backup", "create", "--output", &file]).or_fail();
+    write(owned, "later");
+    // These two keep their data in PostgreSQL and nginx.
+    for name in names.iter().filter(|name| !["notes", "node"].contains(name)) {
+        owned.with_wallet(&["backup", "restore", "--yes", "--file", &file, "--only", name]).or_fail();
+    }
+    has_data(owned, "a restore");
+}
+
+/// Uses each service through the mesh, once all are healthy.
+fn each(owned: &OwnedCluster, names: &[&str], act: impl Fn(&Client<'_>, &str)) {
+    kit::healthy(owned, NODE, names);
+    let mut client = kit::client(owned);
+    if names.contains(&"postgres") {
+        let ServiceSecret { secret } = owned.wait("the password", || owned.orama(&["secret", "postgres"]));
+        (client.password, client.public) = (secret.expose().into(), "10.0.0.1:8443".into());
+    }
+    let mesh = owned.overlay(NODE).or_fail();
+    names.iter().for_each(|name| act(&client, name));
+    drop(mesh);
+    kit::healthy(owned, NODE, names);
+}

@@ -1,0 +1,223 @@
+//! The shipped examples as folders for `--service`, a cluster that runs them, and their real clients.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use orama_protocol::agent::Status;
+use orama_wallet::SecretKey;
+use qemu_tests::net::Namespace;
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::vm::Start;
+use serde_json::Value;
+
+pub const NODE: &str = "node-10.0.0.1";
+pub const TOKEN: &str = "first-token-4f1c";
+const PUBLIC_NAME: &str = "notes.example.com";
+
+pub fn output(command: &mut Command) -> Result<String, String> {
+    let output = command.output().or_fail();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+pub fn path(folder: &Path, name: &str) -> String {
+    folder.join(name).display().to_string()
+}
+
+/// Copies these examples into `folder`, each with the packages that its profile names, and writes the credentials.
+pub fn unpack(folder: &Path, names: &[&str]) {
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist/share/orama/examples");
+    let cache = PathBuf::from(crate::own_service::debian_12()).with_file_name("example-roots");
+    fs::create_dir_all(&cache).or_fail();
+    let lock = fs::File::open(&cache).or_fail();
+    lock.lock().or_fail();
+    for name in names {
+        let profile = fs::read_to_string(examples.join(format!("{name}/{name}.toml"))).or_fail();
+        let packages =
+            profile.lines().find_map(|line| line.strip_prefix("# Packages: ")).expect("its packages");
+        if !cache.join(packages).exists() {
+            let partial = tempfile::tempdir_in(&cache).or_fail();
+            let extract =
+                ["--variant=extract", "--mode=chrootless", "--skip=check/chrootless", "--include", packages];
+            output(Command::new("mmdebstrap").args(extract).arg("bookworm").arg(partial.path().join("root")))
+                .unwrap();
+            fs::rename(partial.keep(), cache.join(packages)).or_fail();
+        }
+        output(Command::new("cp").arg("-al").args([cache.join(packages), folder.join(name)])).unwrap();
+        output(Command::new("cp").arg("-r").arg(examples.join(name)).arg(folder)).unwrap();
+    }
+    let made = rcgen::generate_simple_self_signed([PUBLIC_NAME.to_owned()]).or_fail();
+    fs::write(folder.join("tls"), made.signing_key.serialize_pem() + &made.cert.pem()).or_fail();
+    fs::write(folder.join("token"), format!("{TOKEN}\r\n")).or_fail();
+}
+
+/// Adds the services to the published image, boots all machines from it and enrolls the first.
+pub fn boot(owned: &mut OwnedCluster, published: &Path, names: &[&str], machines: usize) {
+    let folder = owned.fleet.folder().to_owned();
+    let mut build = vec!["image", "build", "--from", published.to_str().expect("a path"), "--out", "image"];
+    build.extend(names.iter().flat_map(|name| ["--service", name]));
+    println!("{}", owned.printed(&build));
+    let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
+    let (image, disk) = (path(&folder, "image/oramaos-v0.1.0.1-amd64.img"), path(&folder, "customized.img"));
+    owned.orama::<Value>(&["image", "customize", &image, "--owner", &owner, "--out", &disk]).or_fail();
+    enlarge(disk.as_ref());
+    for machine in 0..machines {
+        let machine = owned.fleet.machine(machine);
+        machine.reflash(disk.as_ref()).or_fail();
+        machine.set_memory_mib(2048);
+        machine.start_from(Start::Firmware);
+    }
+    owned.fleet.start_enrolling(0..machines).or_fail();
+    owned.begins().or_fail();
+    for name in ["tls", "token"].into_iter().filter(|_| names.contains(&"notes")) {
+        owned
+            .with_wallet(&["service", "credential", "notes", name, "--file", &path(&folder, name), "--yes"])
+            .or_fail();
+    }
+}
+
+/// A backup needs room for a copy of the database, and a process node does not grow its data partition.
+fn enlarge(disk: &Path) {
+    fs::File::options().write(true).open(disk).and_then(|file| file.set_len(5 << 29)).or_fail();
+    let script = disk.with_extension("sfdisk");
+    fs::write(&script, ",+\n").or_fail();
+    for arguments in [["--relocate", "gpt-bak-std"], ["-N", "4"]] {
+        let input = fs::File::open(&script).or_fail();
+        output(Command::new("/usr/sbin/sfdisk").args(arguments).arg(disk).stdin(input)).unwrap();
+    }
+}
+
+/// Waits until every service is healthy. None of the `examples` may have been refused a system call.
+pub fn healthy(owned: &OwnedCluster, node: &str, examples: &[&str]) -> Status {
+    owned.wait("healthy services", || {
+        let status = owned.status(node).map_err(|error| error.to_string())?;
+        for service in examples.iter().filter_map(|name| status.services.get(*name)) {
+            assert_eq!((&*service.seccomp, service.refusals), ("enforce", 0), "{service:?}");
+        }
+        let has_all = examples.iter().all(|name| status.services.contains_key(*name));
+        let is_healthy = has_all && status.services.values().all(|service| service.healthy);
+        if is_healthy { Ok(status) } else { Err(format!("{:?}", status.services)) }
+    })
+}
+
+/// Kills the newest process of this user in a network namespace of the test.
+pub fn kill_newest(network: &Namespace, uid: u32) {
+    let namespace = network.run(|| fs::read_link("/proc/thread-self/ns/net")).or_fail();
+    let started = |process: PathBuf| -> Option<(u64, i32)> {
+        let is_ours =
+            process.metadata().ok()?.uid() == uid && fs::read_link(process.join("ns/net")).ok()? == namespace;
+        let stat = fs::read_to_string(process.join("stat")).ok().filter(|_| is_ours)?;
+        Some((
+            stat.rsplit_once(") ")?.1.split(' ').nth(19)?.parse().ok()?,
+            stat.split(' ').next()?.parse().ok()?,
+        ))
+    };
+    let newest = fs::read_dir("/proc").or_fail().flatten().filter_map(|entry| started(entry.path())).max();
+    let pid = Pid::from_raw(newest.expect("a process of the service").1);
+    kill(pid, Signal::SIGKILL).or_fail();
+    orama_testing::wait::blocking::until("its parent reaps it", || kill(pid, None).is_err());
+}
+
+/// Runs curl, psql and pgbench against one machine.
+#[derive(Clone)]
+pub struct Client<'a> {
+    pub network: &'a Namespace,
+    pub folder: &'a Path,
+    pub address: &'a str,
+    /// Where the public name of `notes` leads.
+    pub public: String,
+    pub token: &'a str,
+    /// The password of PostgreSQL.
+    pub password: String,
+}
+
+impl Client<'_> {
+    pub fn write(&self, service: &str, value: &str) -> Result<String, String> {
+        let file = path(self.folder, "body");
+        if service == "postgres" {
+            let sql = format!("DROP TABLE IF EXISTS kept; CREATE TABLE kept AS SELECT '{value}' AS value");
+            fs::write(&file, sql).or_fail();
+            let mut psql = self.postgres(&["psql", "-1", "-v", "ON_ERROR_STOP=1", "-f", "-"]);
+            return output(psql.stdin(fs::File::open(file).or_fail()));
+        }
+        fs::write(&file, value).or_fail();
+        output(self.curl(service).args(["-T", &file]))
+    }
+
+    pub fn read(&self, service: &str) -> Result<String, String> {
+        match service {
+            "postgres" => {
+                output(&mut self.postgres(&["psql", "-Atc", "TABLE kept"])).map(|row| row.trim().into())
+            }
+            _ => output(&mut self.curl(service)),
+        }
+    }
+
+    /// Everyday work that a start and one request do not show.
+    pub fn work(&self, service: &str) {
+        let large = "0123456789".repeat(300_000);
+        self.write(service, &large).unwrap();
+        assert!(self.read(service).unwrap() == large, "{service} has changed a large value");
+        if service != "postgres" {
+            let cookie = format!("Cookie: a={}", "b".repeat(3000));
+            output(self.curl(service).args(["-H", &cookie, "--range", "5-9", "--compressed"])).unwrap();
+            return;
+        }
+        let upkeep = [
+            "psql",
+            "-c",
+            "VACUUM FULL",
+            "-c",
+            "CREATE DATABASE a",
+            "-c",
+            "DROP DATABASE a",
+            "-c",
+            "CHECKPOINT",
+        ];
+        let parallel =
+            "SET force_parallel_mode = on; SELECT count(DISTINCT filler || aid) FROM pgbench_accounts";
+        for command in
+            [&["pgbench", "-iq"][..], &["pgbench", "-c4", "-t50"], &["psql", "-c", parallel], &upkeep]
+        {
+            output(&mut self.postgres(command)).unwrap();
+        }
+    }
+
+    fn curl(&self, service: &str) -> Command {
+        let mut curl = self.network.command("/usr/bin/curl");
+        curl.env_clear().args([
+            "-sSf",
+            "--max-time",
+            "120",
+            "-H",
+            &format!("Authorization: Bearer {}", self.token),
+        ]);
+        match ["nginx", "node", "tomcat"].iter().position(|name| *name == service) {
+            Some(offset) => curl.arg(format!("http://{}:{}/{service}", self.address, 8080 + offset)),
+            None => curl
+                .args(["--cacert", &path(self.folder, "tls"), "--connect-to", &format!("::{}", self.public)])
+                .arg(format!("https://{PUBLIC_NAME}/note")),
+        };
+        curl
+    }
+
+    fn postgres(&self, command: &[&str]) -> Command {
+        let mut client = self.network.command("/usr/sbin/chroot");
+        client.env_clear().env("PATH", "/usr/lib/postgresql/15/bin");
+        client.envs([("PGHOST", self.address), ("PGUSER", "postgres"), ("PGPASSWORD", &self.password)]);
+        client.arg(self.folder.join("postgres/root")).args(command);
+        client
+    }
+}
+
+/// A client of the first node. Its public name leads to port 443.
+pub fn client(owned: &OwnedCluster) -> Client<'_> {
+    let (network, folder) = (owned.fleet.network(), owned.fleet.folder());
+    let public = format!("{}:443", owned.fleet.public_address(0));
+    Client { network, folder, address: "10.0.0.1", public, token: TOKEN, password: String::new() }
+}

@@ -1,0 +1,167 @@
+//! The Python example keeps rows in PostgreSQL, answers on its public name with a credential, and returns with the
+//! rows after a power cut. On the process backend it also gets a worker node, new credentials and empty folders.
+
+use std::fs;
+
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::backend::Backend;
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::OwnedCluster;
+use serde_json::Value;
+
+use crate::examples::kit::{self, Client, NODE, TOKEN};
+use crate::providers::unlock;
+
+const SERVICES: [&str; 2] = ["postgres", "notes"];
+const WORKER: &str = "node-10.0.0.2";
+const SECOND_TOKEN: &str = "second token \"9b2e\"";
+
+/// This job prints what it sees, and has a child killed for a call that is in no set.
+const JOB: &str = r#"
+version = 1
+name = "world"
+binary = "/usr/bin/python3"
+arguments = ["-I", "-c", """
+import os
+seen = [sorted(os.listdir(path)) for path in ('/', '/etc', '/dev', '/opt/orama/.orama/data', '/usr/lib/x86_64-linux-gnu')]
+seen[0] = [name for name in seen[0] if name != 'run']
+print('sees', seen[:4], len(seen[4]), open('/etc/passwd').readlines(), os.environ, os.getcwd(), flush=True)
+os.wait() if os.fork() else os.sync()
+"""]
+user = { uid = 3200 }
+job = { every_seconds = 3600, timeout_seconds = 600 }
+root = { omit = ["/usr/share", "/usr/lib/x86_64-linux-gnu/gconv"] }
+filesystem = { writable = ["/opt/orama/.orama/data/world"], disposable = true }
+seccomp = { mode = "enforce", sets = ["base", "files", "daemon", "workers"] }
+"#;
+
+#[test]
+fn a_python_application_with_a_credential_keeps_its_rows_through_a_power_cut() {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let machines = if Backend::current() == Backend::Qemu { 1 } else { 2 };
+    let owned = &mut OwnedCluster::prepare(&artifacts, "web-app", Image::Generic, machines).or_fail();
+    kit::unpack(owned.fleet.folder(), &SERVICES);
+    fs::write(owned.fleet.folder().join("notes/world.toml"), JOB).or_fail();
+    kit::boot(owned, &artifacts.image(Image::Generic).or_fail(), &SERVICES, machines.into());
+    kit::healthy(owned, NODE, &SERVICES);
+    answers_with(owned, "wrong", "401");
+    a_job_sees_the_same_as_under_policy_run(owned);
+
+    kit::client(owned).write("notes", "kept").unwrap();
+    owned.fleet.machine(0).power_cut().or_fail();
+    owned.fleet.machine(0).power_on().or_fail();
+    unlock(owned, 0, NODE);
+    kit::healthy(owned, NODE, &SERVICES);
+    answers_with(owned, TOKEN, "kept");
+    owned.told("the row has survived a power cut");
+    if machines > 1 {
+        data_is_set_aside_and_comes_back(owned);
+        credentials_reach_a_worker_and_change_node_by_node(owned);
+        a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned);
+    }
+}
+
+/// Waits until the public name gives this text or HTTP error.
+fn answers_with(owned: &OwnedCluster, token: &str, expected: &str) {
+    owned.wait(expected, || {
+        let (Ok(answer) | Err(answer)) = Client { token, ..kit::client(owned) }.read("notes");
+        if answer.trim().ends_with(expected) { Ok(()) } else { Err(answer) }
+    });
+}
+
+fn a_job_sees_the_same_as_under_policy_run(owned: &OwnedCluster) {
+    let status = owned.wait("the job's result", || match owned.status(NODE) {
+        Ok(status) if status.services["world"].message.starts_with("last run succeeded") => Ok(status),
+        other => Err(format!("{other:?}")),
+    });
+    assert!(status.services["world"].healthy && status.services["world"].pid.is_none(), "{status:?}");
+    let alarm = status.named_alarms.iter().find(|alarm| alarm.name == "killed-world");
+    assert!(alarm.is_some_and(|alarm| alarm.text.contains("sync()")), "{status:?}");
+    let seen = |command: &[&str]| {
+        let printed = owned.printed(command);
+        printed.lines().find_map(|line| Some(line.split_once("sees ")?.1.to_owned())).expect(&printed)
+    };
+    assert_eq!(
+        seen(&["node", "logs", NODE, "--service", "world"]),
+        seen(&["policy", "run", "notes/world.toml"])
+    );
+    assert!(!std::path::Path::new("/opt/orama/.orama/data/world").exists());
+}
+
+fn data_is_set_aside_and_comes_back(owned: &OwnedCluster) {
+    let aside = |more: &[&str]| {
+        owned.with_wallet(&[&["service", "set-aside", "--node", NODE, "--yes"], more].concat())
+    };
+    assert!(aside(&["registry"]).unwrap_err().message().contains("part of OramaOS"));
+    assert_eq!(aside(&["postgres"]).or_fail()["copy"], "aside-1");
+    answers_with(owned, TOKEN, "404");
+    assert!(aside(&["postgres", "--restore", "aside-7"]).unwrap_err().message().contains("has no copy"));
+    assert_eq!(aside(&["postgres", "--restore", "aside-1"]).or_fail()["copy"], "aside-3");
+    let has_alarm = || owned.status(NODE).or_fail().named_alarms.iter().any(|it| it.name == "aside-postgres");
+    assert!(has_alarm());
+    aside(&["postgres", "--delete", "aside-3"]).or_fail();
+    assert!(!has_alarm());
+    answers_with(owned, TOKEN, "kept");
+    owned.told("the database was set aside, and has come back");
+}
+
+fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) {
+    let invite = owned.with_wallet(&["node", "invite", "--signed"]).or_fail();
+    let (token, public) =
+        (invite["token"].as_str().expect("a token"), owned.fleet.public_address(1).to_string());
+    owned.with_wallet(&["node", "enroll", "--worker", "--node-ip", &public, "--token", token]).or_fail();
+    owned.wait_healthy(2);
+    owned.with_wallet(&["service", "enable", "postgres", "--node", WORKER, "--yes"]).or_fail();
+    let volume = owned.fleet.machine(1).inside().logs().with_file_name("");
+    let is_on_worker =
+        |text| kit::output(std::process::Command::new("grep").args(["-rlF", text]).arg(&volume)).is_ok();
+    assert!(!is_on_worker(TOKEN), "the worker does not run the service");
+    owned.with_wallet(&["service", "enable", "notes", "--node", WORKER, "--yes"]).or_fail();
+    kit::healthy(owned, WORKER, &SERVICES);
+    assert!(is_on_worker(TOKEN));
+
+    let file = kit::path(owned.fleet.folder(), "second");
+    fs::write(&file, SECOND_TOKEN).or_fail();
+    let credential =
+        |more: &[&str]| owned.with_wallet(&[&["service", "credential", "notes", "--yes"], more].concat());
+    assert!(credential(&["token", "--remove"]).unwrap_err().message().contains("token of notes is not set"));
+    let answer = credential(&["token", "--file", &file]).or_fail();
+    answers_with(owned, SECOND_TOKEN, "kept");
+    assert!(is_on_worker(SECOND_TOKEN) && !is_on_worker(TOKEN));
+    let reads: [&[&str]; 4] =
+        [&["config", "get"], &["config", "history"], &["node", "logs", NODE], &["node", "logs", WORKER]];
+    for shown in reads.map(|command| owned.printed(command)).into_iter().chain([answer.to_string()]) {
+        assert!(
+            [TOKEN, "second token", "PRIVATE KEY"].iter().all(|secret| !shown.contains(secret)),
+            "{shown}"
+        );
+    }
+
+    owned.with_wallet(&["cluster", "rotate", "--yes"]).or_fail();
+    answers_with(owned, SECOND_TOKEN, "kept");
+}
+
+fn a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned: &mut OwnedCluster) {
+    let [file, disk] = ["all.tar", "customized.img"].map(|name| kit::path(owned.fleet.folder(), name));
+    owned.wait_healthy(2);
+    owned.with_wallet(&["backup", "init"]).or_fail();
+    owned.orama::<Value>(&["backup", "create", "--output", &file]).or_fail();
+    let status: Value = owned.run(&["backup", "status"], &[0, 1]).or_fail();
+    owned.fleet.power_cut().or_fail();
+    fs::remove_dir_all(owned.fleet.folder().join("orama")).or_fail();
+    owned.access.clear();
+    owned.fleet.machine(0).reflash(disk.as_ref()).or_fail();
+    owned.fleet.start_enrolling(0..1).or_fail();
+    owned.begins().or_fail();
+    owned.wait("the database", || {
+        owned.status(NODE).ok().filter(|it| it.services["postgres"].healthy).ok_or(())
+    });
+    let lost = status["cluster_id"].as_str().expect("the cluster's id");
+    let parts = ["--only", "registry", "--only", "postgres_10.0.0.1"];
+    owned
+        .with_wallet(
+            &[&["backup", "restore", "--yes", "--file", &file, "--from-cluster", lost][..], &parts].concat(),
+        )
+        .or_fail();
+    answers_with(owned, SECOND_TOKEN, "kept");
+}
