@@ -1,9 +1,13 @@
-//! Configuration examples, read by the programs' own parsers. An example names its file in its first line. Profiles are
+//! Configuration examples, read by the programs' own parsers. An example names its file in its first line. Whole profiles are
 //! checked by the tests of `orama policy`.
 
 use std::collections::BTreeSet;
 
 use crate::{pages, prose_and_blocks, read};
+
+/// An example named profile.toml shows tables that are added to a profile like this one.
+const PROFILE: &str = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 3000\nseccomp.mode = 'audit'\n\
+                       filesystem.writable = ['/data']\n";
 
 fn parse(file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
     let folder = tempfile::tempdir()?;
@@ -12,6 +16,11 @@ fn parse(file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
     match file {
         "agent.toml" => drop(orama_config::load(&path)?),
         "settings.toml" => drop(orama_config::settings::Document::parse(text, &Default::default())?),
+        "profile.toml" => drop(orama_policy::Policy::parse(
+            file,
+            &format!("{PROFILE}{text}"),
+            &orama_policy::Sets::builtin(),
+        )?),
         "gateway.toml" => drop(orama_gateway::Config::load(&path)?),
         "guardian.toml" => {
             let file = vault_guardian::FileConfig::parse(text)?;
@@ -32,5 +41,8 @@ fn every_configuration_example_is_accepted() {
             kinds.insert(file.to_owned());
         }
     }
-    assert_eq!(Vec::from_iter(kinds), ["agent.toml", "gateway.toml", "guardian.toml", "settings.toml"]);
+    assert_eq!(
+        Vec::from_iter(kinds),
+        ["agent.toml", "gateway.toml", "guardian.toml", "profile.toml", "settings.toml"]
+    );
 }
