@@ -24,6 +24,7 @@ mod node_keys;
 mod nodes;
 mod operators;
 mod owner;
+pub(crate) mod prefetch;
 mod records;
 mod recovery_copies;
 mod request;

@@ -419,6 +419,30 @@ fn reads_are_fresh_and_hardly_any_goes_through_the_log() {
     assert!((1..20).contains(&(entries() - before)), "one for each lease, which had run out");
 }
 
+#[test]
+fn reads_share_a_request_and_a_connection_also_after_a_restart() {
+    let (folder, store) = (tempfile::tempdir().unwrap(), rqlite(&[43]));
+    // The kernel lists the local address, the remote address and the state of each socket. 01 is ESTABLISHED.
+    let remote = format!("{:08X}:{:04X} 01 ", u32::from_le_bytes(ip(43).octets()), 4001);
+    let connections = || {
+        let table = std::fs::read_to_string("/proc/thread-self/net/tcp").unwrap();
+        let ours = table.lines().filter(|line| line.contains(&remote));
+        BTreeSet::from_iter(ours.map(|line| line.split_whitespace().nth(1).unwrap().to_owned()))
+    };
+    let reads = [statement("SELECT 1 WHERE 0", vec![]), statement("SELECT ?", vec![7.into()])];
+    for _ in 0..2 {
+        let (_node, mut seen) = (Rqlited::start(folder.path(), 43, None), BTreeSet::new());
+        for _ in 0..5 {
+            assert_eq!(store.query_all(&reads).unwrap(), [vec![], vec![vec![Value::Integer(7)]]]);
+            run(&store, "CREATE TABLE IF NOT EXISTS written (value)").unwrap();
+            seen.extend(connections());
+        }
+        assert_eq!(seen.len(), 1, "{seen:?}");
+        let damaged = store.query_all(&[reads[1].clone(), statement("SELECT * FROM missing", vec![])]);
+        assert!(matches!(damaged, Err(SqlError::Failed(_))), "{damaged:?}");
+    }
+}
+
 /// The disk of the one that leads is full: it leads no more, and the others go on.
 #[test]
 fn a_leader_with_a_full_disk_keeps_nobody_from_writing() {

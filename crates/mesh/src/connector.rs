@@ -3,8 +3,11 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpStream};
+use std::os::fd::AsRawFd as _;
 use std::time::Duration;
 
+use nix::errno::Errno;
+use nix::sys::socket::{MsgFlags, recv};
 use socket2::{Domain, Socket, Type};
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, LazyBuffers, NextTimeout, Transport,
@@ -37,7 +40,31 @@ impl Connector for MeshConnector {
             .map_err(|error| io::Error::other(NotConnected(error)))?;
         let config = details.config;
         let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
-        Ok(Some(Connection { stream, buffers }))
+        Ok(Some(Connection { stream, buffers, is_reusable: false }))
+    }
+}
+
+impl MeshConnector {
+    /// Lets the client keep its connections, for requests that are safe to repeat. A connection whose peer
+    /// acknowledges nothing for `dead_after` fails, so that a dead host is noticed as soon as with a new one.
+    #[cfg(target_os = "linux")]
+    pub fn reusing(self, dead_after: Duration) -> impl Connector {
+        #[derive(Debug)]
+        struct Reusing(MeshConnector, Duration);
+        impl Connector for Reusing {
+            type Out = Connection;
+
+            fn connect(
+                &self,
+                details: &ConnectionDetails,
+                _: Option<()>,
+            ) -> Result<Option<Connection>, ureq::Error> {
+                let Some(connection) = self.0.connect(details, None)? else { return Ok(None) };
+                socket2::SockRef::from(&connection.stream).set_tcp_user_timeout(Some(self.1))?;
+                Ok(Some(Connection { is_reusable: true, ..connection }))
+            }
+        }
+        Reusing(self, dead_after)
     }
 }
 
@@ -67,6 +94,7 @@ fn bind_to(socket: &Socket, interface: &str) -> io::Result<()> {
 pub struct Connection {
     stream: TcpStream,
     buffers: LazyBuffers,
+    is_reusable: bool,
 }
 
 impl Transport for Connection {
@@ -88,8 +116,10 @@ impl Transport for Connection {
     }
 
     fn is_open(&mut self) -> bool {
-        // Never reused: if the server closed it meanwhile, there is no telling whether the request arrived.
-        false
+        // The server may still close it just now, and then nobody knows whether the next request arrived.
+        self.is_reusable
+            && recv(self.stream.as_raw_fd(), &mut [0], MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT)
+                == Err(Errno::EAGAIN)
     }
 }
 

@@ -15,7 +15,7 @@ pub enum Value {
     Text(String),
 }
 
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Statement {
     pub sql: &'static str,
     pub values: Vec<Value>,
@@ -72,6 +72,10 @@ pub trait Sql: Send + Sync {
         self.execute(statements)
     }
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError>;
+    /// Returns the rows of each statement. A remote store sends them all in one request.
+    fn query_all(&self, statements: &[Statement]) -> Result<Vec<Vec<Row>>, SqlError> {
+        statements.iter().map(|statement| self.query(statement)).collect()
+    }
     /// From the nearest copy, which may be behind: for what every gateway asks all the time.
     fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
         self.query(statement)
@@ -98,6 +102,10 @@ impl<T: Sql + ?Sized> Sql for Arc<T> {
 
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
         T::query(self, statement)
+    }
+
+    fn query_all(&self, statements: &[Statement]) -> Result<Vec<Vec<Row>>, SqlError> {
+        T::query_all(self, statements)
     }
 
     fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {

@@ -2,17 +2,16 @@
 
 mod custody;
 mod health;
+mod read;
 mod sites;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_protocol::age::ReportWithAges;
 use orama_protocol::agent::HealthReport;
-use orama_protocol::cluster::ClusterInfo;
-use orama_protocol::finalize::Finalization;
 use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::{NodePhase, NodeRole};
@@ -30,9 +29,11 @@ use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
 use crate::clients::status::{self, is_past_enrollment};
 use crate::clock::{now, rfc3339};
-use crate::registry::{Blocking as _, Custodies, Failure, Node, Registry, Role};
+use crate::registry::prefetch::ReadSet;
+use crate::registry::{Blocking as _, Failure, Node, Registry, Role};
 use custody::Hosts;
 use health::HealthReports;
+use read::Read;
 
 /// How long one node may take, and so the report: all are asked at once.
 const NODE_LIMIT: Duration = Duration::from_secs(5);
@@ -51,6 +52,7 @@ pub struct Fleet {
     identity: Option<Arc<Identity>>,
     membership_changed: Wake,
     health: HealthReports,
+    reads: ReadSet,
     named_alarms: Arc<NamedAlarms>,
     /// Set on a degraded gateway, whose registry is this standby's copy.
     standby: Option<Arc<Standby>>,
@@ -73,6 +75,7 @@ impl Fleet {
             identity,
             membership_changed,
             health: HealthReports::default(),
+            reads: ReadSet::default(),
             named_alarms: Arc::default(),
             standby: None,
         }
@@ -127,7 +130,8 @@ impl Fleet {
             unexported,
             uncopied,
             workers,
-        } = self.store(Read::all).await?;
+            checkpoint_alarm,
+        } = self.store(|this| Read::all(&this.registry, &this.reads, &this.last_seen)).await?;
 
         let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
         let asked = nodes.iter().cloned().map(|node| async move {
@@ -208,7 +212,7 @@ impl Fleet {
         reports.extend(failures.iter().filter(|failure| !known.contains(&failure.node_id)).map(failed));
         let heard = self.health.fresh(orama_runtime::now());
         reports.extend(heard.iter().filter(|report| !known.contains(&report.node_id)).map(heard_of));
-        match self.registry.store(Registry::checkpoint_alarm).await? {
+        match checkpoint_alarm {
             Some(text) => self.named_alarms.set("checkpoint", &text),
             None => self.named_alarms.clear("checkpoint"),
         }
@@ -296,46 +300,6 @@ impl Fleet {
                 Answer { report, gives_shares, custody: status.custody, groups, confirms, source_date }
             }
         }
-    }
-}
-
-/// Everything that a report needs from the registry.
-struct Read {
-    nodes: Vec<Node>,
-    failures: Vec<Failure>,
-    leaving: BTreeSet<String>,
-    last: Custodies,
-    labels: BTreeMap<String, Vec<String>>,
-    restored: Option<String>,
-    names: BTreeMap<String, String>,
-    cluster: ClusterInfo,
-    seen: BTreeMap<String, i64>,
-    finalization: Option<Finalization>,
-    /// WireGuard keys of the nodes whose recovery file the owner does not have yet.
-    unexported: BTreeSet<String>,
-    /// WireGuard keys of the nodes whose recovery file only the owner has.
-    uncopied: BTreeSet<String>,
-    workers: BTreeSet<String>,
-}
-
-impl Read {
-    fn all(Fleet { registry, last_seen, .. }: &Fleet) -> Result<Self, SqlError> {
-        let nodes = registry.nodes()?;
-        Ok(Self {
-            seen: last_seen.of(&nodes)?,
-            nodes,
-            cluster: registry.cluster()?,
-            failures: registry.failures()?,
-            leaving: registry.leaving()?.into_keys().collect(),
-            last: registry.custody_seen()?,
-            labels: registry.labels()?,
-            names: registry.names()?,
-            restored: registry.restored()?,
-            finalization: registry.finalization()?,
-            unexported: registry.unexported_recoveries()?,
-            uncopied: registry.missing_recovery_copies()?,
-            workers: registry.workers()?,
-        })
     }
 }
 

@@ -32,8 +32,8 @@ impl LastSeen {
     }
 
     /// Seconds since the epoch, for those of `nodes` that were seen. Blocks.
-    pub fn of(&self, nodes: &[Node]) -> Result<BTreeMap<String, i64>, SqlError> {
-        let saved = self.registry.last_seen()?;
+    pub fn of(&self, registry: &Registry, nodes: &[Node]) -> Result<BTreeMap<String, i64>, SqlError> {
+        let saved = registry.last_seen()?;
         let memory = self.memory();
         let latest = |node: &Node| {
             let seen = *memory.times.get(&node.node_id).max(saved.get(&node.node_id))?;
@@ -48,7 +48,8 @@ impl LastSeen {
             return;
         }
         self.memory().saved = Some(orama_runtime::now());
-        let saved = self.store(|this| this.registry.set_last_seen(&this.of(&this.registry.nodes()?)?));
+        let saved = self
+            .store(|this| this.registry.set_last_seen(&this.of(&this.registry, &this.registry.nodes()?)?));
         if let Err(error) = saved.await {
             tracing::warn!(%error, "cannot save when nodes were last seen");
         }

@@ -18,6 +18,7 @@ use url::{Host, Url};
 use super::certificates::Identity;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
+use crate::registry::prefetch::ReadSet;
 use crate::registry::{Operator, Registry};
 use crate::token;
 use failures::Failures;
@@ -31,6 +32,8 @@ pub struct Operators {
     identity: Arc<Identity>,
     connections: Arc<Connections>,
     failures: Failures,
+    key_reads: ReadSet,
+    wallet_reads: ReadSet,
 }
 
 impl Operators {
@@ -40,23 +43,30 @@ impl Operators {
         identity: Arc<Identity>,
         connections: Arc<Connections>,
     ) -> Self {
-        Self { registry, configured_owner, identity, connections, failures: Failures::default() }
+        let (failures, key_reads, wallet_reads) = Default::default();
+        Self { registry, configured_owner, identity, connections, failures, key_reads, wallet_reads }
     }
 
     /// The operator with this credential, or why it is not accepted. Blocks.
     pub fn identify(&self, credential: &Redacted) -> Result<Result<Operator, String>, SqlError> {
         if SignIn::is_credential(credential.expose()) {
-            return self.signed_in(credential);
+            return self
+                .registry
+                .read_together(&self.wallet_reads, |registry| self.signed_in(registry, credential));
         }
         Ok(self
             .registry
-            .operator(&token::digest(credential))?
+            .read_together(&self.key_reads, |registry| registry.operator(&token::digest(credential)))?
             .ok_or_else(|| "the API key is wrong".to_owned()))
     }
 
     /// Who signed in with this credential, or why it opens nothing.
-    fn signed_in(&self, credential: &Redacted) -> Result<Result<Operator, String>, SqlError> {
-        let Some(owner) = self.current_owner()? else {
+    fn signed_in(
+        &self,
+        registry: &Registry,
+        credential: &Redacted,
+    ) -> Result<Result<Operator, String>, SqlError> {
+        let Some(owner) = registry.current_owner(self.configured_owner)? else {
             return Ok(Err("this gateway knows no owner: it takes API keys".into()));
         };
         let now = u64::try_from(now()).ok().and_then(UtcSeconds::from_unix_seconds);
@@ -75,7 +85,7 @@ impl Operators {
         let role = if owner.has(&wallet) {
             Some(OperatorRole::Own)
         } else {
-            let row = self.registry.operator_wallets()?.into_iter().find(|row| row.address == address);
+            let row = registry.operator_wallets()?.into_iter().find(|row| row.address == address);
             row.filter(|row| self.is_appointed(row, &owner)).map(|row| row.role)
         };
         Ok(role.map(|role| Operator { name: format!("wallet {address}"), role }).ok_or_else(|| {

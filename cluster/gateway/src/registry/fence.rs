@@ -88,6 +88,10 @@ impl Sql for Fence {
         self.pass(|| self.sql.query(statement))
     }
 
+    fn query_all(&self, statements: &[Statement]) -> Result<Vec<Vec<Row>>, SqlError> {
+        self.pass(|| self.sql.query_all(statements))
+    }
+
     fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
         self.pass(|| self.sql.query_stale(statement))
     }

@@ -112,6 +112,11 @@ impl Sql for Retrying {
         self.retry(|| self.sql.query(statement))
     }
 
+    fn query_all(&self, statements: &[Statement]) -> Result<Vec<Vec<Row>>, SqlError> {
+        // An empty call succeeds without the store, so it must not count as the end of an outage.
+        if statements.is_empty() { Ok(vec![]) } else { self.retry(|| self.sql.query_all(statements)) }
+    }
+
     fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
         self.retry(|| self.sql.query_stale(statement))
     }

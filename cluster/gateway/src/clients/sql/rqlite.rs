@@ -50,12 +50,15 @@ const NOT_DONE: [&str; 7] = [
 ];
 
 pub struct Rqlite {
-    agent: Agent,
+    /// Opens a connection for each write: if a kept one fails, nobody knows whether the request arrived.
+    writer: Agent,
+    /// Keeps its connections, as a read can be repeated.
+    reader: Agent,
     /// The header that says who asks, where that matters.
     credential: Option<Redacted>,
     nodes: Mutex<Nodes>,
-    /// Who brought something through the log last, and when that was sent.
-    confirmed: Mutex<Option<(SocketAddrV4, Instant)>>,
+    /// Who brought something through the log last, when that was sent, and how long it took.
+    confirmed: Mutex<Option<(SocketAddrV4, Instant, Duration)>>,
 }
 
 /// For URLs with an address and a port. The default resolver would start a thread for each query.
@@ -124,12 +127,12 @@ impl Rqlite {
             .http_status_as_error(false)
             .max_redirects(0)
             .proxy(None)
-            .max_idle_connections(0)
             .timeout_connect(Some(CONNECT_LIMIT))
             .build();
-        let agent = Agent::with_parts(config, MeshConnector { own }, Numeric);
+        let writer = Agent::with_parts(config.clone(), MeshConnector { own }, Numeric);
+        let reader = Agent::with_parts(config, MeshConnector { own }.reusing(CONNECT_LIMIT), Numeric);
         let nodes = Mutex::new(Nodes { last: None, configured, spare: vec![] });
-        Self { agent, credential: None, nodes, confirmed: Mutex::default() }
+        Self { writer, reader, credential: None, nodes, confirmed: Mutex::default() }
     }
 
     /// Through the log.
@@ -138,7 +141,8 @@ impl Rqlite {
         let parts = seek(&self.nodes, PATIENCE, writes, |address, redirect, limit| {
             let (sent, only_leader) = (orama_runtime::now(), if redirect { "&redirect" } else { "" });
             let parts = self.ask(&format!("http://{address}{path}&noparse{only_leader}"), &body, limit);
-            *lock(&self.confirmed) = (redirect && parts.is_ok()).then_some((address, sent));
+            *lock(&self.confirmed) =
+                (redirect && parts.is_ok()).then_some((address, sent, orama_runtime::elapsed(sent)));
             parts
         })?;
         match parts.iter().find_map(|part| part.error.as_deref()) {
@@ -149,14 +153,17 @@ impl Rqlite {
     }
 
     /// Past the log. None, whatever went wrong: the way through the log tells.
-    fn read_at(&self, address: SocketAddrV4, level: &str, statement: &Statement) -> Option<Part> {
+    fn read_at(&self, address: SocketAddrV4, level: &str, statements: &[Statement]) -> Option<Vec<Part>> {
         let url = format!("http://{address}{QUERY}{level}&noparse&redirect");
-        let parts = self.ask(&url, &encode(std::slice::from_ref(statement)), CONNECT_LIMIT);
-        parts.ok()?.pop().filter(|part| part.error.is_none())
+        let parts = self.ask(&url, &encode(statements), CONNECT_LIMIT);
+        parts
+            .ok()
+            .filter(|parts| parts.len() == statements.len() && parts.iter().all(|part| part.error.is_none()))
     }
 
     fn ask(&self, url: &str, body: &[u8], limit: Duration) -> Result<Vec<Part>, Trouble> {
-        let mut request = self.agent.post(url).config().timeout_global(Some(limit)).build();
+        let agent = if url.contains(QUERY) { &self.reader } else { &self.writer };
+        let mut request = agent.post(url).config().timeout_global(Some(limit)).build();
         if let Some(credential) = &self.credential {
             request = request.header("authorization", credential.expose());
         }
@@ -178,21 +185,30 @@ impl Sql for Rqlite {
     }
 
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
+        Ok(self.query_all(std::slice::from_ref(statement))?.pop().unwrap_or_default())
+    }
+
+    fn query_all(&self, statements: &[Statement]) -> Result<Vec<Vec<Row>>, SqlError> {
+        if statements.is_empty() {
+            return Ok(vec![]);
+        }
         let confirmed = *lock(&self.confirmed);
-        if let Some((leader, sent)) = confirmed
-            && orama_runtime::elapsed(sent) < LEASE
-            && let Some(part) = self.read_at(leader, "weak", statement)
+        // A read at the leader takes about half as long as one through the log, and must end within the lease.
+        if let Some((leader, sent, took)) = confirmed
+            && orama_runtime::elapsed(sent) + took / 2 < LEASE
+            && let Some(parts) = self.read_at(leader, "weak", statements)
             && orama_runtime::elapsed(sent) < LEASE
         {
-            return rows(part);
+            return parts.into_iter().map(rows).collect();
         }
-        let parts = self.call(&format!("{QUERY}strong"), std::slice::from_ref(statement), false)?;
-        parts.into_iter().next().map_or(Ok(vec![]), rows)
+        self.call(&format!("{QUERY}strong"), statements, false)?.into_iter().map(rows).collect()
     }
 
     fn query_stale(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
         let nearest = lock(&self.nodes).configured.first().copied();
-        let part = nearest.and_then(|address| self.read_at(address, "none&freshness=5s", statement));
+        let part = nearest.and_then(|address| {
+            self.read_at(address, "none&freshness=5s", std::slice::from_ref(statement))?.pop()
+        });
         part.map_or_else(|| self.query(statement), rows)
     }
 
