@@ -41,6 +41,8 @@ mod restored_disk;
 mod rotation;
 #[path = "host_one_service/rqlite.rs"]
 mod rqlite;
+#[path = "host_one_service/set_aside.rs"]
+mod set_aside;
 #[path = "host_one_service/sql.rs"]
 mod sql;
 #[path = "host_one_service/staged_load.rs"]

@@ -57,7 +57,7 @@ impl DataCopies {
         to.map_or(Ok(()), |copy| self.find(copy))?;
         match to.filter(|copy| !copy.starts_with(KINDS[0])) {
             Some(copy) => Err(io::Error::other(format!("{copy} is incomplete, and can only be deleted"))),
-            None if !folder.exists() => Err(io::Error::other("it has no data on this node")),
+            None if to.is_none() && !folder.exists() => Err(io::Error::other("it has no data on this node")),
             None => Ok(folder),
         }
     }
@@ -65,8 +65,12 @@ impl DataCopies {
     /// Makes the current data the copy `new`, and gives the service the copy `to` or an empty folder.
     pub fn switch(&self, to: Option<&str>, new: &str) -> io::Result<()> {
         let folder = self.check_switch(to)?;
-        let (aside, owner) = (folder.with_added_extension(new), folder.metadata()?);
+        let aside = folder.with_added_extension(new);
         match to {
+            // A full disk or a power cut has kept the empty folder from being made.
+            Some(copy) if !folder.exists() => {
+                rename(&folder.with_added_extension(copy), folder, RenameFlags::RENAME_NOREPLACE)
+            }
             Some(copy) => {
                 rename(&folder.with_added_extension(copy), &aside, RenameFlags::RENAME_NOREPLACE)?;
                 rename(folder, &aside, RenameFlags::RENAME_EXCHANGE)
@@ -74,6 +78,7 @@ impl DataCopies {
             // The command is being repeated after a power cut.
             None if aside.exists() => Ok(()),
             None => {
+                let owner = folder.metadata()?;
                 rename(folder, &aside, RenameFlags::RENAME_NOREPLACE)?;
                 // A backup needs the folder even while the service is stopped. If the disk is full, its start tries again.
                 let _ = datadir::ensure(folder, owner.uid(), owner.gid());

@@ -48,10 +48,7 @@ fn a_python_application_with_a_credential_keeps_its_rows_through_a_power_cut() {
     a_job_sees_the_same_as_under_policy_run(owned);
 
     kit::client(owned).write("notes", "kept").unwrap();
-    owned.fleet.machine(0).power_cut().or_fail();
-    owned.fleet.machine(0).power_on().or_fail();
-    unlock(owned, 0, NODE);
-    kit::healthy(owned, NODE, &SERVICES);
+    cut_the_power(owned);
     answers_with(owned, TOKEN, "kept");
     owned.told("the row has survived a power cut");
     if machines > 1 {
@@ -59,6 +56,13 @@ fn a_python_application_with_a_credential_keeps_its_rows_through_a_power_cut() {
         credentials_reach_a_worker_and_change_node_by_node(owned);
         a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned);
     }
+}
+
+fn cut_the_power(owned: &mut OwnedCluster) {
+    owned.fleet.machine(0).power_cut().or_fail();
+    owned.fleet.machine(0).power_on().or_fail();
+    unlock(owned, 0, NODE);
+    kit::healthy(owned, NODE, &SERVICES);
 }
 
 /// Waits until the public name gives this text or HTTP error.
@@ -88,18 +92,21 @@ fn a_job_sees_the_same_as_under_policy_run(owned: &OwnedCluster) {
     assert!(!std::path::Path::new("/opt/orama/.orama/data/world").exists());
 }
 
-fn data_is_set_aside_and_comes_back(owned: &OwnedCluster) {
-    let aside = |more: &[&str]| {
+fn data_is_set_aside_and_comes_back(owned: &mut OwnedCluster) {
+    let aside = |owned: &OwnedCluster, more: &[&str]| {
         owned.with_wallet(&[&["service", "set-aside", "--node", NODE, "--yes"], more].concat())
     };
-    assert!(aside(&["registry"]).unwrap_err().message().contains("part of OramaOS"));
-    assert_eq!(aside(&["postgres"]).or_fail()["copy"], "aside-1");
+    assert!(aside(owned, &["registry"]).unwrap_err().message().contains("part of OramaOS"));
+    assert_eq!(aside(owned, &["postgres"]).or_fail()["copy"], "aside-1");
+    cut_the_power(owned);
     answers_with(owned, TOKEN, "404");
-    assert!(aside(&["postgres", "--restore", "aside-7"]).unwrap_err().message().contains("has no copy"));
-    assert_eq!(aside(&["postgres", "--restore", "aside-1"]).or_fail()["copy"], "aside-3");
+    assert!(
+        aside(owned, &["postgres", "--restore", "aside-7"]).unwrap_err().message().contains("has no copy")
+    );
+    assert_eq!(aside(owned, &["postgres", "--restore", "aside-1"]).or_fail()["copy"], "aside-3");
     let has_alarm = || owned.status(NODE).or_fail().named_alarms.iter().any(|it| it.name == "aside-postgres");
     assert!(has_alarm());
-    aside(&["postgres", "--delete", "aside-3"]).or_fail();
+    aside(owned, &["postgres", "--delete", "aside-3"]).or_fail();
     assert!(!has_alarm());
     answers_with(owned, TOKEN, "kept");
     owned.told("the database was set aside, and has come back");
