@@ -17,7 +17,7 @@ pub struct CredentialArgs {
     service: String,
     /// The NAME in the profile's ${credential.NAME}.
     name: String,
-    /// Read the value from this file, `-` for stdin. Line breaks at its end are dropped.
+    /// Read the value from this file, `-` for stdin. White space at its end is dropped.
     #[arg(long, value_name = "FILE", required_unless_present = "remove")]
     file: Option<PathBuf>,
     /// Remove the credential. No running service may need it.

@@ -53,7 +53,7 @@ pub fn unpack(folder: &Path, names: &[&str]) {
     }
     let made = rcgen::generate_simple_self_signed([PUBLIC_NAME.to_owned()]).or_fail();
     fs::write(folder.join("tls"), made.signing_key.serialize_pem() + &made.cert.pem()).or_fail();
-    fs::write(folder.join("token"), format!("{TOKEN}\r\n")).or_fail();
+    fs::write(folder.join("token"), format!("{TOKEN} \r\n")).or_fail();
 }
 
 /// Adds the services to the published image, boots all machines from it and enrolls the first.
@@ -85,7 +85,7 @@ pub fn boot(owned: &mut OwnedCluster, published: &Path, names: &[&str], machines
 fn enlarge(disk: &Path) {
     fs::File::options().write(true).open(disk).and_then(|file| file.set_len(5 << 29)).or_fail();
     let script = disk.with_extension("sfdisk");
-    fs::write(&script, ",+\n").or_fail();
+    fs::write(&script, ",1GiB\n").or_fail();
     for arguments in [["--relocate", "gpt-bak-std"], ["-N", "4"]] {
         let input = fs::File::open(&script).or_fail();
         output(Command::new("/usr/sbin/sfdisk").args(arguments).arg(disk).stdin(input)).unwrap();
