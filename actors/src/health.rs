@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use orama_protocol::agent::HealthReport;
+use orama_protocol::services::HealthReply;
 
 use crate::facts::Facts;
 use crate::lifecycle::machine::Phase;
@@ -16,6 +17,8 @@ pub const REPORT_EVERY: Duration = Duration::from_secs(30);
 pub const REPORT_URL: &str = "http://127.0.0.1:6001/v1/node/health";
 /// Longest wait for the gateway's answer; shorter than the interval, so that reports never pile up.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const REPLY_LIMIT_BYTES: usize = 4096;
+const VISITORS_ALARM: &str = "visitors";
 
 pub struct HealthActor {
     facts: Facts,
@@ -65,7 +68,13 @@ impl HealthActor {
         })
     }
 
-    fn note(&mut self, outcome: Result<(), String>) {
+    /// Takes the number of visitors that the gateway has cut, or why it did not accept the report.
+    fn note(&mut self, outcome: Result<usize, String>) {
+        let outcome = outcome.map(|cut| {
+            let text =
+                format!("port 443 is full, and has closed {cut} connections; point the name at more nodes");
+            self.facts.report_alarm(VISITORS_ALARM, (cut > 0).then_some(text));
+        });
         match (&outcome, &self.failing) {
             (Err(why), before) if before.as_ref() != Some(why) => {
                 tracing::warn!("the gateway does not accept health reports: {why}");
@@ -92,11 +101,17 @@ impl Actor for HealthActor {
     }
 }
 
-async fn send(url: &str, report: &HealthReport) -> Result<(), String> {
+async fn send(url: &str, report: &HealthReport) -> Result<usize, String> {
     let client = crate::peers::client(REPORT_TIMEOUT, None);
-    let response = client.post(url).send_json(report).await.map_err(|error| error.to_string())?;
+    let mut response = client.post(url).send_json(report).await.map_err(|error| error.to_string())?;
     let status = response.status();
-    status.is_success().then_some(()).ok_or_else(|| format!("answered {}", status.as_u16()))
+    let cut = response.json::<HealthReply>().limit(REPLY_LIMIT_BYTES);
+    let cut = tokio::time::timeout(REPORT_TIMEOUT, cut)
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .map_or(0, |reply| reply.visitors_cut);
+    status.is_success().then_some(cut).ok_or_else(|| format!("answered {}", status.as_u16()))
 }
 
 #[cfg(test)]
@@ -152,7 +167,23 @@ mod tests {
         let mut actor = HealthActor::new(Facts::default(), "http://127.0.0.1:1", "1", Instant::now());
         actor.note(Err("refused".into()));
         assert_eq!(actor.failing.as_deref(), Some("refused"));
-        actor.note(Ok(()));
+        actor.note(Ok(0));
         assert_eq!(actor.failing, None);
+    }
+
+    #[actix::test]
+    async fn visitors_that_the_gateway_has_cut_raise_an_alarm() {
+        let reply = async |cut: web::Path<usize>| web::Json(HealthReply::new(*cut));
+        let server = HttpServer::new(move || App::new().route("/{cut}", web::post().to(reply)));
+        let server = server.workers(1).disable_signals().bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let (address, facts) = (server.addrs()[0], Facts::default());
+        actix_rt::spawn(server.run());
+        facts.set_identity(Identity { node_id: "node".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
+        facts.set_phase(Phase::Running, "");
+        let mut actor = HealthActor::new(facts.clone(), "", "1", Instant::now());
+        for cut in [3, 0] {
+            actor.note(send(&format!("http://{address}/{cut}"), &actor.report().unwrap()).await);
+            assert_eq!(facts.alarms().iter().any(|it| it.text.contains("closed 3 connections")), cut > 0);
+        }
     }
 }

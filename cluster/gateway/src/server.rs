@@ -25,6 +25,7 @@ use crate::controllers::admin_key::{self, AdminKeyError};
 use crate::controllers::backup;
 use crate::controllers::certificates::tls::{self, TlsError};
 use crate::controllers::leader::{Role, UnderWay};
+use crate::controllers::services::Visitors;
 use crate::data_folder::{self, FileError};
 use crate::listener::{self, ListenError};
 use crate::registry::{Registry, Retrying, Seal};
@@ -33,7 +34,7 @@ use roles::Roles;
 use site::Site;
 
 /// Connections at once: a whole cluster that waits for enrollment, and as many others. Whoever comes then still gets in, see
-/// [`Connections`]. Together they hold less than 100 MiB, of the 256 MiB that the service has on a node.
+/// [`Connections`]. Together they hold less than 100 MiB, of the 192 MiB that the service has on a node.
 const CONNECTIONS: usize = 512;
 /// The same on the loopback listener, which has one client.
 const LOCAL_CONNECTIONS: usize = 32;
@@ -89,6 +90,7 @@ pub struct Running {
     roles: Option<JoinHandle<Result<(), StartError>>>,
     stop_roles: Arc<Notify>,
     under_way: UnderWay,
+    visitors: Arc<Visitors>,
     /// Of a gateway that always leads.
     store: Option<Arc<Retrying>>,
 }
@@ -131,7 +133,7 @@ impl Running {
         }
         self.store.iter().for_each(|store| store.stop_waiting());
         self.loops.iter().for_each(JoinHandle::abort);
-        self.under_way.drain().await;
+        tokio::join!(self.under_way.drain(), self.visitors.drain());
         outcome
     }
 
@@ -230,6 +232,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
         roles: None,
         stop_roles,
         under_way,
+        visitors: Visitors::of_this_process(),
         store: Some(store),
     };
     let Some(public) = &config.public else {
@@ -248,8 +251,15 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
     running.public = Some(address);
     let (sha256, certificate) = (tls.fingerprint.clone(), tls.certificate.clone());
     let has_standby = is_elected || !config.rqlite.is_empty();
-    let site =
-        Site::new(Arc::clone(&config), Arc::clone(&registry), tls, address.port(), has_standby, tasks)?;
+    let site = Site::new(
+        Arc::clone(&config),
+        Arc::clone(&registry),
+        tls,
+        address.port(),
+        has_standby,
+        tasks,
+        running.visitors.clone(),
+    )?;
     let is_waiting = is_elected || outage.is_some();
     match (site.fallback.clone().filter(|_| is_waiting), outage) {
         (Some((standby, _)), Some(error)) if !standby.is_usable() => return Err(error),
@@ -287,6 +297,7 @@ fn serve_local(
     let socket = listener::bind(address)?;
     let address = socket.local_addr().map_err(StartError::Serve)?;
     let (data, tasks) = (web::Data::from(Arc::clone(&local)), web::Data::new(running.tasks.clone()));
+    let visitors = web::Data::from(running.visitors.clone());
     let connections = Connections::new(LOCAL_CONNECTIONS);
     let terms = Terms { connections, tls: None, signals: true, blocking_threads: BLOCKING_THREADS };
     let server = orama_http::serve(socket, terms, move || {
@@ -295,6 +306,7 @@ fn serve_local(
             .wrap(from_fn(orama_http::hold_body))
             .app_data(data.clone())
             .app_data(tasks.clone())
+            .app_data(visitors.clone())
             .configure(api::local)
     })
     .map_err(StartError::Serve)?;

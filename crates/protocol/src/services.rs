@@ -59,3 +59,23 @@ impl Connected {
         Self { id, node_id: crate::node_id(node), port }
     }
 }
+
+/// A gateway's reply to its own agent's health report.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HealthReply {
+    pub status: String,
+    /// How many connections to public names it has recently closed for lack of room.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub visitors_cut: usize,
+}
+
+impl HealthReply {
+    pub fn new(visitors_cut: usize) -> Self {
+        Self { status: "ok".into(), visitors_cut }
+    }
+}
+
+fn is_zero(count: &usize) -> bool {
+    *count == 0
+}

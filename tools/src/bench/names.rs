@@ -1,5 +1,5 @@
 //! `cargo xtask bench names`: a connection for a public name through the gateway, against HAProxy in TCP mode in the same
-//! run. The measurement is a test of the gateway, on loopback.
+//! run. The measurement is a test of the gateway, and needs root.
 
 use super::cluster::{ClusterError, Measured};
 use super::samples::{aim, busy, line, median};
@@ -8,8 +8,14 @@ use crate::workspace::{Workspace, cargo};
 
 const TEST: &str = "services::speed::against_haproxy";
 const RUNS: usize = 5;
-const SPEED_AIM: f64 = 0.8;
-const GROWTH_AIM_KIB: f64 = 4096.0;
+const SPEED_AIM: f64 = 0.9;
+/// Each measure, with the labels of the test's two figures for it.
+const SPEEDS: [(&str, &str, &str); 4] = [
+    ("a download on loopback, MiB/s", "near-gateway", "near-haproxy"),
+    ("a download at 50 ms, MiB/s", "down-gateway", "down-haproxy"),
+    ("an upload at 50 ms, MiB/s", "up-gateway", "up-haproxy"),
+    ("new connections a second, one after another", "new-gateway", "new-haproxy"),
+];
 
 /// Whether every aim was met.
 pub fn run(workspace: &Workspace) -> Result<bool, ClusterError> {
@@ -17,15 +23,16 @@ pub fn run(workspace: &Workspace) -> Result<bool, ClusterError> {
     busy();
     let runs = (0..RUNS).map(|_| measure(workspace)).collect::<Result<Vec<_>, _>>()?;
     let numbers = |name| runs.iter().map(|run| run.number(name)).collect::<Result<Vec<_>, _>>();
-    let (ours, theirs, growth) = (numbers("gateway")?, numbers("haproxy")?, numbers("growth")?);
-    let ratios = Vec::from_iter(ours.iter().zip(&theirs).map(|(ours, theirs)| ours / theirs));
-    println!("{:<58} {:>8} {:>8} {:>8}", "", "least", "median", "most");
-    println!("{}", line("one download through the gateway, MiB/s", &ours));
-    println!("{}", line("  through HAProxy, MiB/s", &theirs));
-    println!("{}", line("  growth of the gateway's peak memory, KiB", &growth));
     let mut missed = Vec::new();
-    aim(&mut missed, format!("at least {SPEED_AIM} of HAProxy's speed"), median(&ratios) >= SPEED_AIM);
-    aim(&mut missed, "constant memory".into(), growth.iter().all(|kib| *kib <= GROWTH_AIM_KIB));
+    println!("{:<58} {:>8} {:>8} {:>8}", "beside 2,900 idle connections", "least", "median", "most");
+    for (what, ours, theirs) in SPEEDS {
+        let (ours, theirs) = (numbers(ours)?, numbers(theirs)?);
+        let ratios = Vec::from_iter(ours.iter().zip(&theirs).map(|(ours, theirs)| ours / theirs));
+        println!("{}\n{}", line(what, &ours), line("  against HAProxy", &ratios));
+        aim(&mut missed, format!("at least {SPEED_AIM} of HAProxy's"), median(&ratios) >= SPEED_AIM);
+    }
+    println!("{}", line("an idle connection outside the kernel, KiB", &numbers("idle-gateway")?));
+    println!("{}", line("  in HAProxy", &numbers("idle-haproxy")?));
     Ok(missed.is_empty())
 }
 

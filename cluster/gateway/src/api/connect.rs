@@ -23,11 +23,13 @@ use tokio::time::{sleep, timeout};
 
 use super::operator::check_name;
 use super::{ApiError, access, request};
-use crate::controllers::services::{BUFFER_MAX_BYTES, Instance, OpenError, Services};
+use crate::controllers::services::{Instance, OpenError, Services};
 use crate::token;
 
 /// Each takes two connections, of the 128 that a worker forwards.
 const TUNNELS_MAX: usize = 48;
+/// The size of a connection's socket buffers, which count as the gateway's memory.
+const BUFFER_BYTES: u32 = 256 * 1024;
 const FRAME_BYTES: usize = 32 * 1024;
 /// An empty frame, by which both ends see that the other is there.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
@@ -69,7 +71,7 @@ pub async fn open(
     let ConnectRequest { service, port, .. } = request::json(&request::body(payload).await?)?;
     check_name(&service)?;
     let Instance { stream: socket, address, lost } =
-        services.open(&service, port, BUFFER_MAX_BYTES).await.map_err(refused)?;
+        services.open(&service, port, |_| Some(BUFFER_BYTES)).await.map_err(refused)?;
     if tunnels.open.borrow().len() >= TUNNELS_MAX {
         let message = format!("{TUNNELS_MAX} connections to services are open already");
         return Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message));

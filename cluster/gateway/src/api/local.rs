@@ -5,12 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::agent::HealthReport;
+use orama_protocol::services::HealthReply;
 use orama_runtime::Tasks;
 use tokio::sync::watch;
 
 use super::{ApiError, request};
 use crate::controllers::fleet::Fleet;
 use crate::controllers::leader::Role;
+use crate::controllers::services::Visitors;
 
 /// Longest text field of a report, and most services.
 const TEXT_LIMIT_CHARS: usize = 64;
@@ -32,7 +34,11 @@ impl Local {
     }
 }
 
-pub async fn health(local: web::Data<Local>, payload: web::Payload) -> Result<HttpResponse, ApiError> {
+pub async fn health(
+    local: web::Data<Local>,
+    visitors: Option<web::Data<Visitors>>,
+    payload: web::Payload,
+) -> Result<HttpResponse, ApiError> {
     let report: HealthReport = request::json(&request::body(payload).await?)?;
     let names = report.services.keys().chain([&report.node_id, &report.version, &report.timestamp]);
     for text in names {
@@ -48,7 +54,8 @@ pub async fn health(local: web::Data<Local>, payload: web::Payload) -> Result<Ht
     if !local.fleet.lock().unwrap_or_else(PoisonError::into_inner).record_health(report) {
         return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many nodes report here"));
     }
-    Ok(HttpResponse::Ok().json(serde_json::json!({ "status": "ok" })))
+    Ok(HttpResponse::Ok()
+        .json(visitors.map_or_else(|| HealthReply::new(0), |visitors| visitors.health_reply())))
 }
 
 /// Ready means that requests reach a leader. The cause is plain text, which the agent shows in its status.

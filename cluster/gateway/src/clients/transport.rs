@@ -31,11 +31,18 @@ pub async fn connect(own: Ipv4Addr, address: SocketAddrV4) -> io::Result<TcpStre
     orama_runtime::connect_with(address.into(), |socket| bind(socket, own, address)).await
 }
 
-/// As [`connect`], with fixed socket buffers. On loopback, one that shrinks below a segment afterwards stalls the sender.
-pub async fn connect_buffered(own: Ipv4Addr, address: SocketAddrV4, bytes: u32) -> io::Result<TcpStream> {
+/// As [`connect`], with socket buffers of this size, if one is given.
+/// On loopback, one that shrinks below a segment afterwards stalls the sender.
+pub async fn connect_buffered(
+    own: Ipv4Addr,
+    address: SocketAddrV4,
+    bytes: Option<u32>,
+) -> io::Result<TcpStream> {
     let prepare = |socket: &TcpSocket| {
-        socket.set_recv_buffer_size(bytes)?;
-        socket.set_send_buffer_size(bytes)?;
+        if let Some(bytes) = bytes {
+            socket.set_recv_buffer_size(bytes)?;
+            socket.set_send_buffer_size(bytes)?;
+        }
         bind(socket, own, address)
     };
     orama_runtime::connect_with(address.into(), prepare).await
@@ -48,7 +55,8 @@ fn bind(socket: &TcpSocket, own: Ipv4Addr, address: SocketAddrV4) -> io::Result<
     match socket.bind(SocketAddr::from((own, 0))) {
         // In a node's sandbox, which allows listed ports only. The interface has one address there.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
-        bound => bound.map_err(|_| away(own))?,
+        Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => return Err(away(own)),
+        bound => bound?,
     }
     Ok(())
 }

@@ -2,7 +2,10 @@
 //! the registry nor the leader. Which nodes and ports qualify is in the agent's directory; a node's own word on its health
 //! counts only for a service that is placed there.
 
+mod capacity;
+mod link;
 mod public;
+mod visitors;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -24,6 +27,7 @@ use tokio::time::{sleep, timeout};
 use crate::clients::transport;
 use crate::config::Config;
 pub use public::divert;
+pub use visitors::Visitors;
 
 /// 256 services on 250 nodes.
 const DIRECTORY_LIMIT_BYTES: u64 = 2 * 1024 * 1024;
@@ -33,8 +37,6 @@ const INSTANCES_MAX: usize = 16;
 const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
 /// For all of them.
 const SEARCH_LIMIT: Duration = Duration::from_secs(5);
-/// The size of a connection's socket buffers, unless there are many.
-pub const BUFFER_MAX_BYTES: usize = 256 * 1024;
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 /// A dead node closes nothing, so its connections are cut when its agent has not answered for this long.
 const DEAD_AFTER: Duration = Duration::from_secs(5);
@@ -62,6 +64,7 @@ pub struct Instance {
     pub lost: LocalBoxFuture<'static, ()>,
 }
 
+#[derive(PartialEq)]
 enum Health {
     Unknown,
     Unreachable,
@@ -112,16 +115,16 @@ impl Services {
 
     /// The service whose profile lists this host name.
     pub fn named(&self, name: &str) -> Option<String> {
-        let (directory, name) = (self.directory(), name.trim_end_matches('.').to_ascii_lowercase());
-        directory.iter().find(|(_, it)| it.names.contains(&name)).map(|(service, _)| service.clone())
+        service_named(&self.directory(), name)
     }
 
     /// To the first healthy instance in the directory's order. `port` is by default the service's first.
+    /// `buffer_bytes` gives the size of the socket's buffers for a node, or `None` to let the kernel choose.
     pub async fn open(
         self: &Arc<Self>,
         service: &str,
         port: Option<u16>,
-        buffer_bytes: usize,
+        buffer_bytes: impl Fn(Ipv4Addr) -> Option<u32>,
     ) -> Result<Instance, OpenError> {
         let directory = self.directory();
         let listing = directory.get(service).ok_or(OpenError::Unknown)?;
@@ -135,7 +138,7 @@ impl Services {
         let search = async {
             for node in listing.nodes.iter().take(INSTANCES_MAX) {
                 let address = SocketAddrV4::new(*node, port);
-                if let Some(instance) = self.open_at(service, address, buffer_bytes).await {
+                if let Some(instance) = self.open_at(service, address, buffer_bytes(*node)).await {
                     return Some(instance);
                 }
             }
@@ -148,7 +151,7 @@ impl Services {
         self: &Arc<Self>,
         service: &str,
         address: SocketAddrV4,
-        buffer_bytes: usize,
+        buffer_bytes: Option<u32>,
     ) -> Option<Instance> {
         let mut health = self.watch(*address.ip());
         let is_ready = health.wait_for(|it| !matches!(it, Health::Unknown)).await.is_ok_and(
@@ -157,7 +160,7 @@ impl Services {
         if !is_ready {
             return None;
         }
-        let connecting = transport::connect_buffered(self.own, address, buffer_bytes as u32);
+        let connecting = transport::connect_buffered(self.own, address, buffer_bytes);
         let stream = timeout(CONNECT_LIMIT, connecting).await.ok()?.ok()?;
         let lost = async move {
             let _or_shutdown = health.wait_for(|it| matches!(it, Health::Unreachable)).await.map(drop);
@@ -204,7 +207,8 @@ impl Services {
     fn publish(&self, node: Ipv4Addr, news: Option<Health>) -> bool {
         let mut probes = self.probes();
         let Some((health, used)) = probes.get(&node) else { return false };
-        if let Some(news) = news {
+        // Every open connection waits on this channel, so only a change may wake them.
+        if let Some(news) = news.filter(|news| *health.borrow() != *news) {
             health.send_replace(news);
         }
         let is_needed = health.receiver_count() > 0 || orama_runtime::elapsed(*used) < PROBE_FOR;
@@ -221,4 +225,9 @@ impl Services {
     ) {
         self.thread.get_or_init(Arbiter::new).spawn_fn(move || drop(orama_runtime::spawn(name, work())));
     }
+}
+
+fn service_named(directory: &Directory, name: &str) -> Option<String> {
+    let name = name.trim_end_matches('.').to_ascii_lowercase();
+    directory.iter().find(|(_, it)| it.names.contains(&name)).map(|(service, _)| service.clone())
 }

@@ -21,7 +21,7 @@ use crate::clients::sql::sqlite::Sqlite;
 use crate::config::{Config, ControlPlane};
 use crate::controllers::certificates::tls::Tls;
 use crate::controllers::certificates::{Identity, acme};
-use crate::controllers::services::{self, Services};
+use crate::controllers::services::{self, Services, Visitors};
 use crate::controllers::standby::Standby;
 use crate::registry::Registry;
 use crate::wiring::Wiring;
@@ -54,6 +54,7 @@ impl Site {
         port: u16,
         has_standby: bool,
         tasks: Tasks,
+        visitors: Arc<Visitors>,
     ) -> Result<Self, StartError> {
         let (connections, identity) = (Connections::new(CONNECTIONS), tls.identity);
         let mut fallback = None;
@@ -73,7 +74,7 @@ impl Site {
             fallback = Some((standby, Arc::new(wiring)));
         }
         let services = Services::new(&config);
-        let divert = services::divert(services.clone(), Some(identity.certificates.clone()));
+        let divert = services::divert(services.clone(), visitors, Some(identity.certificates.clone()));
         Ok(Self {
             config,
             tls: tls.config,

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, SocketAddrV4};
 use std::sync::Arc;
 
 use actix_web::middleware::from_fn;
-use actix_web::{App, HttpResponse, web};
+use actix_web::{App, web};
 use orama_http::{Connections, Terms};
 use orama_runtime::{TASKS_PATH, Tasks};
 
@@ -12,7 +12,7 @@ use super::{LOCAL_CONNECTIONS, Running, StartError};
 use crate::api;
 use crate::config::{Config, ControlPlane};
 use crate::controllers::leader::{UnderWay, Worker};
-use crate::controllers::services::{self, Services};
+use crate::controllers::services::{self, Services, Visitors};
 use crate::listener;
 
 /// The agent keeps it current.
@@ -35,7 +35,9 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
         let address = public.local_addr()?;
         let public = Arc::new(tokio::net::TcpListener::from_std(public)?);
         let own = SocketAddrV4::new(config.overlay.address, address.port());
-        let worker = Worker::new(own, HOSTS.into(), services::divert(Services::new(config), None));
+        let visitors = Visitors::of_this_process();
+        let worker =
+            Worker::new(own, HOSTS.into(), services::divert(Services::new(config), visitors.clone(), None));
         let (under_way, tasks) = (UnderWay::default(), Tasks::default());
         let (connections, counted) = (Connections::new(CONNECTIONS), under_way.clone());
         let forward = move || worker.clone().run(public.clone(), connections.clone(), counted.clone());
@@ -48,6 +50,7 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
             loops: vec![tasks.forever("forwarding", forward)],
             tasks: tasks.clone(),
             under_way,
+            visitors: visitors.clone(),
             store: None,
             roles: None,
             stop_roles: Default::default(),
@@ -60,7 +63,10 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
                 .wrap(from_fn(orama_http::hold_body))
                 .app_data(web::Data::new(tasks.clone()))
                 .route(TASKS_PATH, web::get().to(api::tasks))
-                .default_service(web::to(HttpResponse::Ok))
+                .app_data(web::Data::from(visitors.clone()))
+                .default_service(web::to(async |visitors: web::Data<Visitors>| {
+                    web::Json(visitors.health_reply())
+                }))
         })?);
         tracing::info!(%address, "this node is a worker: forwarding to the control plane");
         Ok(running)

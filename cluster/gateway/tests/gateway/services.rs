@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::rt::spawn;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use orama_protocol::services::DIRECTORY_FILE;
 use orama_protocol::update::RELEASE_PORT;
 use serde_json::{Value, json};
@@ -73,6 +74,11 @@ async fn send(gateway: &Gateway, bytes: &[u8]) -> TcpStream {
 async fn visit(gateway: &Gateway) -> Option<(u8, TcpStream)> {
     let mut stream = send(gateway, &hello(NAME)).await;
     Some((stream.read_u8().await.ok()?, stream))
+}
+
+fn raise_file_limit() {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).unwrap();
 }
 
 async fn is_closed(mut stream: TcpStream) -> bool {
@@ -149,17 +155,16 @@ async fn every_other_connection_stays_with_the_gateway_or_is_closed() {
 }
 
 #[actix_web::test]
-async fn visitors_displace_each_other_and_no_operator() {
+async fn six_hundred_visitors_stay_connected_and_displace_no_operator() {
+    raise_file_limit();
     let gateway = Gateway::start().await;
     let _agent = instance(&gateway, 2).await;
     list(&gateway, json!({ "app": listing(&gateway, &[2]) }));
     let mut visitors = Vec::new();
-    for _ in 0..=512 {
+    for _ in 0..600 {
         visitors.push(visit(&gateway).await.unwrap().1);
     }
-    assert!(is_closed(visitors.remove(0)).await);
     assert_eq!(gateway.get("/v1/fleet/report").await.0, 200);
-    // With one limit for both, the operator would have taken the place of this one.
     visitors[0].write_u8(7).await.unwrap();
     visitors[0].read_exact(&mut vec![0; hello(NAME).len() + 1]).await.unwrap();
 }

@@ -1,25 +1,27 @@
 //! Passes TLS connections for a service's public name to that service, unopened. The ClientHello is only peeked at, so every
 //! other connection goes on untouched.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use orama_http::{Connections, Divert};
+use orama_protocol::services::Directory;
+use orama_runtime::lock;
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
-use socket2::SockRef;
-use tokio::io::{AsyncWriteExt as _, copy_bidirectional_with_sizes};
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-use super::{BUFFER_MAX_BYTES, Instance, Services};
+use super::link::Link;
+use super::{Instance, Services, Visitors, service_named};
 use crate::controllers::certificates::resolver::Certificates;
 
-/// Of all services, apart from those of operators. Beyond that, the network with the most loses its oldest.
-/// As many more may be waiting for their hello.
-const CONNECTIONS: usize = 512;
+/// This many connections may be waiting for their hello. Beyond that, the network with the most loses its oldest.
+const UNSORTED: usize = 512;
 /// As for the gateway's own handshake.
 const HELLO_LIMIT: Duration = Duration::from_secs(5);
 /// A full record. A hello with a post-quantum key share has 2 KiB.
@@ -28,52 +30,55 @@ const HANDSHAKE_RECORD: u8 = 22;
 /// A socket with unread bytes is always readable, so the rest of a hello is polled for. The pause doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(1);
 const LAST_PAUSE: Duration = Duration::from_millis(250);
-/// For each direction.
-const COPY_BYTES: usize = 32 * 1024;
-/// The kernel's buffers count as the gateway's memory, and would grow to megabytes for each client that stops reading.
-/// A new connection's buffers get this, divided by the number of connections, but no less than the minimum.
-const BUFFERS_BYTES: usize = 2 * 1024 * 1024;
-const BUFFER_MIN_BYTES: usize = 16 * 1024;
+/// The kernel sizes the buffers of a connection to a distant instance. On loopback it would give megabytes to each
+/// slow client, so a connection to a local instance gets this size.
+const LOCAL_BUFFER_BYTES: u32 = 64 * 1024;
+/// While memory is short, new connections get these: they are slower, and more of them fit.
+const SMALL_BUFFER_BYTES: u32 = 16 * 1024;
 
 struct Sorter {
     services: Arc<Services>,
     certificates: Option<Arc<Certificates>>,
     unsorted: Arc<Connections>,
-    connections: Arc<Connections>,
+    visitors: Arc<Visitors>,
 }
 
 /// No profile can take a name in `certificates`. A worker has none.
-pub fn divert(services: Arc<Services>, certificates: Option<Arc<Certificates>>) -> Divert {
-    let (unsorted, connections) = (Connections::new(CONNECTIONS), Connections::new(CONNECTIONS));
-    let sorter = Arc::new(Sorter { services, certificates, unsorted, connections });
+pub fn divert(
+    services: Arc<Services>,
+    visitors: Arc<Visitors>,
+    certificates: Option<Arc<Certificates>>,
+) -> Divert {
+    let sorter = Arc::new(Sorter { services, certificates, unsorted: Connections::new(UNSORTED), visitors });
     Arc::new(move |caller: TcpStream| Arc::clone(&sorter).sort(caller).boxed_local())
 }
 
 impl Sorter {
     /// Returns the connection if it is the gateway's.
     async fn sort(self: Arc<Self>, caller: TcpStream) -> Option<TcpStream> {
-        if self.services.directory().values().all(|listing| listing.names.is_empty()) {
+        let directory = self.services.directory();
+        if directory.values().all(|listing| listing.names.is_empty()) {
             return Some(caller);
         }
-        let peer = caller.peer_addr().ok()?;
-        let mut waiting = self.unsorted.admit(peer, orama_runtime::now())?;
+        let mut waiting = self.unsorted.admit(caller.peer_addr().ok()?, orama_runtime::now())?;
         let name = tokio::select! {
             name = timeout(HELLO_LIMIT, server_name(&caller)) => name.ok()?,
             () = waiting.evicted() => return None,
         };
-        let Some(service) = name.filter(|name| !self.is_own(name)).and_then(|it| self.services.named(&it))
+        let Some(service) =
+            name.filter(|name| !self.is_own(name)).and_then(|it| service_named(&directory, &it))
         else {
             return Some(caller);
         };
-        let mut admission = self.connections.admit(peer, orama_runtime::now())?;
-        let (caller, this) = (caller.into_std().ok()?, Arc::clone(&self));
-        self.services.spawn("application", move || async move {
-            tokio::select! {
-                () = admission.evicted() => {}
-                _or_closed = this.pass(caller, &service) => {}
-            }
+        let (slot, this) = (Arc::new(Mutex::new(caller.into_std().ok())), Arc::clone(&self));
+        let (offered, (take, taken)) = (Arc::downgrade(&slot), oneshot::channel::<()>());
+        self.services.spawn("application", move || {
+            let caller = offered.upgrade().and_then(|slot| lock(&slot).take());
+            drop(take);
+            async move { _ = this.pass(caller, directory, service).await }
         });
-        None
+        // The connection stays unsorted until that thread takes it, so a flood cannot queue up open files there.
+        tokio::select! { _ = taken => None, () = waiting.evicted() => None }
     }
 
     fn is_own(&self, name: &str) -> bool {
@@ -82,25 +87,35 @@ impl Sorter {
     }
 
     /// Without a healthy instance the connection is closed.
-    async fn pass(&self, caller: std::net::TcpStream, service: &str) -> Option<()> {
-        let (mut caller, directory) = (TcpStream::from_std(caller).ok()?, self.services.directory());
-        let listing = directory.get(service)?;
-        let size =
-            (BUFFERS_BYTES / self.connections.count().max(1)).clamp(BUFFER_MIN_BYTES, BUFFER_MAX_BYTES);
-        SockRef::from(&caller).set_recv_buffer_size(size).ok()?;
-        SockRef::from(&caller).set_send_buffer_size(size).ok()?;
-        let Instance { mut stream, lost, .. } =
-            self.services.open(service, listing.tls_port, size).await.ok()?;
+    async fn pass(
+        &self,
+        caller: Option<std::net::TcpStream>,
+        directory: Arc<Directory>,
+        service: String,
+    ) -> Option<()> {
+        let link = Arc::new(TcpStream::from_std(caller?).and_then(Link::new).ok()?);
+        let _place = self.visitors.admit(Arc::clone(&link));
+        let carried = async {
+            // The box frees the memory for connecting once that is done.
+            let Instance { stream, lost, .. } =
+                Box::pin(self.open(&link.visitor, directory, service)).await?;
+            tokio::select! { carried = link.carry(stream) => carried.ok(), () = lost => None }
+        };
+        tokio::select! { carried = carried => carried, () = link.is_cut() => None }
+    }
+
+    async fn open(&self, caller: &TcpStream, directory: Arc<Directory>, service: String) -> Option<Instance> {
+        let listing = directory.get(&service)?;
+        let small = self.visitors.is_short_of_memory().then_some(SMALL_BUFFER_BYTES);
+        let buffer_bytes = |node: Ipv4Addr| {
+            small.or((node == self.services.own || node.is_loopback()).then_some(LOCAL_BUFFER_BYTES))
+        };
+        let mut instance = self.services.open(&service, listing.tls_port, buffer_bytes).await.ok()?;
         if listing.proxy_protocol {
             let header = proxy_header(caller.peer_addr().ok()?, caller.local_addr().ok()?);
-            stream.write_all(header.as_bytes()).await.ok()?;
+            instance.stream.write_all(header.as_bytes()).await.ok()?;
         }
-        tokio::select! {
-            copied = copy_bidirectional_with_sizes(&mut caller, &mut stream, COPY_BYTES, COPY_BYTES) => {
-                copied.ok().map(drop)
-            }
-            () = lost => None,
-        }
+        Some(instance)
     }
 }
 

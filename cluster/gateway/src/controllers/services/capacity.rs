@@ -1,0 +1,111 @@
+//! Decides how many visitors a gateway can hold, and which connections go when there are more. It reads no clock
+//! and no socket.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use orama_http::networks;
+
+/// What an idle connection costs: the kernel's structures for two sockets, and its task.
+const CONNECTION_BYTES: usize = 11 * 1024;
+/// These descriptors stay free for operators, nodes, the registry and connections that are not yet sorted.
+const RESERVED_FILES: usize = 2192;
+/// A network that uses more than one part in this many loses its connections first.
+const FAIR_PARTS: usize = 8;
+/// One part in this many is freed at once, so that a full gateway does not choose for every new visitor.
+const FREED_PARTS: usize = 128;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    pub connections: usize,
+    /// This covers the connections and the data that waits in their sockets.
+    bytes: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    pub peer: IpAddr,
+    pub idle: Duration,
+    pub queued_bytes: usize,
+}
+
+impl Capacity {
+    /// Visitors get half of the gateway's memory. At least a fifth of that stays for data.
+    pub fn new(memory_bytes: usize, files: usize) -> Self {
+        let (bytes, files) = (memory_bytes / 2, files - RESERVED_FILES.min(files / 2));
+        Self { connections: (files / 2).min(bytes / 5 * 4 / CONNECTION_BYTES), bytes }
+    }
+
+    /// How much data may wait in the sockets of this many connections.
+    pub fn queue_bytes(&self, connections: usize) -> usize {
+        self.bytes.saturating_sub(connections * CONNECTION_BYTES)
+    }
+
+    /// Returns the indices of the connections to close. Those of networks beyond their fair share go first,
+    /// and within each of the two groups those that have been idle longest. If only memory is short,
+    /// connections without waiting data stay.
+    pub fn excess(&self, all: &[Usage]) -> Vec<usize> {
+        let cost = |index: usize| CONNECTION_BYTES + all[index].queued_bytes;
+        let network = |index: usize| networks(all[index].peer)[0];
+        let (mut count, mut bytes) = (all.len(), (0..all.len()).map(cost).sum::<usize>());
+        if count <= self.connections && bytes <= self.bytes {
+            return Vec::new();
+        }
+        let (mut used, fair) = (BTreeMap::<_, usize>::new(), bytes / FAIR_PARTS);
+        (0..all.len()).for_each(|index| *used.entry(network(index)).or_default() += cost(index));
+        let (mut open, mut closed) = (Vec::from_iter(0..all.len()), Vec::new());
+        open.sort_by_key(|index| Reverse(all[*index].idle));
+        let [most, most_bytes] = [self.connections, self.bytes].map(|limit| limit - limit / FREED_PARTS);
+        for spared_bytes in [fair, 0] {
+            open.retain(|&index| {
+                let used = used.entry(network(index)).or_default();
+                let goes = *used > spared_bytes
+                    && (count > most || (bytes > most_bytes && all[index].queued_bytes > 0));
+                if goes {
+                    (*used, count, bytes) = (*used - cost(index), count - 1, bytes - cost(index));
+                    closed.push(index);
+                }
+                !goes
+            });
+        }
+        closed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn usage(network: u8, idle_seconds: u64, queued_bytes: usize) -> Usage {
+        Usage { peer: [10, 1, network, 1].into(), idle: Duration::from_secs(idle_seconds), queued_bytes }
+    }
+
+    #[test]
+    fn capacity_follows_memory_and_leaves_files_to_operators() {
+        let limits = [(64, 8192), (192, 8192), (192, 20_000), (192, 1024)];
+        assert_eq!(
+            limits.map(|(mib, files)| Capacity::new(mib * MIB, files).connections),
+            [2383, 3000, 7149, 256]
+        );
+    }
+
+    #[test]
+    fn the_longest_idle_go_unless_one_network_takes_too_much() {
+        let capacity = Capacity::new(16 * MIB, 400);
+        let beside_streams = |streams: u8, more: &[Usage]| {
+            let streams = (0..streams).map(|network| usage(network, 1000 - u64::from(network), 0));
+            capacity.excess(&Vec::from_iter(streams.chain(more.iter().copied())))
+        };
+        let (browser, stalled) = (usage(200, 0, 0), usage(201, 1, MIB));
+        assert!(beside_streams(94, &[browser; 6]).is_empty());
+        assert_eq!(beside_streams(96, &[browser; 6]), [0, 1]);
+        assert_eq!(beside_streams(50, &[browser; 52]), [50, 51]);
+        assert_eq!(beside_streams(50, &[stalled; 9]), [50, 51]);
+        let scattered = Vec::from_iter((100..120).map(|network| usage(network, 1, MIB)));
+        assert_eq!(beside_streams(50, &scattered), Vec::from_iter(50..63));
+    }
+}

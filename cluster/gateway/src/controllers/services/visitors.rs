@@ -1,0 +1,157 @@
+//! The open connections to services' public names. The kernel's socket buffers count as the gateway's memory,
+//! so this table measures them, and closes connections before that memory runs out.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use nix::sys::resource::{Resource, getrlimit};
+use orama_protocol::services::HealthReply;
+use orama_runtime::lock;
+use tokio::time::{sleep, timeout};
+
+use super::capacity::Capacity;
+use super::link::Link;
+
+/// The gateway's profile sets this to its memory limit on the node.
+const MEMORY_VARIABLE: &str = "ORAMA_MEMORY_BYTES";
+const DEFAULT_MEMORY_BYTES: usize = 192 << 20;
+/// Between two measurements the queues can exceed their room: by 25 MB on a link of 10 Gbit/s.
+const MEASURE_EVERY: Duration = Duration::from_millis(20);
+const PAGE_BYTES: usize = 4096;
+/// Closed connections are reported until there has been none for this long.
+const REPORT_FOR: Duration = Duration::from_secs(600);
+/// At shutdown, requests in flight get this long. The profile's `grace_seconds` includes it.
+const DRAIN_LIMIT: Duration = Duration::from_secs(10);
+/// The data is encrypted, so a connection counts as having a request in flight until it has been idle for this
+/// long. One that still has data waiting then has stalled.
+const IDLE_AFTER: Duration = Duration::from_secs(60);
+const DRAIN_PAUSE: Duration = Duration::from_millis(100);
+
+pub struct Visitors {
+    capacity: Capacity,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    admitted: u64,
+    open: BTreeMap<u64, Arc<Link>>,
+    is_watched: bool,
+    is_short_of_memory: bool,
+    /// How many connections were closed to make room, and when the last one was.
+    cut: Option<(usize, Instant)>,
+}
+
+/// A connection's place in the table. Dropping it frees the place.
+pub struct Place<'a>(&'a Visitors, u64);
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        lock(&self.0.table).open.remove(&self.1);
+    }
+}
+
+impl Visitors {
+    pub fn of_this_process() -> Arc<Self> {
+        let memory = std::env::var(MEMORY_VARIABLE).ok().and_then(|bytes| bytes.parse().ok());
+        let files = getrlimit(Resource::RLIMIT_NOFILE).map_or(1024, |(soft, _)| soft as usize);
+        let capacity = Capacity::new(memory.unwrap_or(DEFAULT_MEMORY_BYTES), files);
+        Arc::new(Self { capacity, table: Mutex::default() })
+    }
+
+    /// Nobody is turned away: if the table is full, other connections make room.
+    pub(super) fn admit(self: &Arc<Self>, link: Arc<Link>) -> Place<'_> {
+        let table = &mut *lock(&self.table);
+        table.admitted += 1;
+        table.open.insert(table.admitted, link);
+        if table.open.len() > self.capacity.connections {
+            table.make_room(&self.capacity);
+        }
+        if !std::mem::replace(&mut table.is_watched, true) {
+            orama_runtime::spawn("visitors", Arc::clone(self).watch_memory());
+        }
+        Place(self, table.admitted)
+    }
+
+    /// Whether more than half of the memory for waiting data is in use.
+    pub(super) fn is_short_of_memory(&self) -> bool {
+        lock(&self.table).is_short_of_memory
+    }
+
+    pub fn health_reply(&self) -> HealthReply {
+        HealthReply::new(lock(&self.table).recently_cut())
+    }
+
+    /// Closes the idle connections, and waits for the others to end.
+    pub async fn drain(&self) {
+        let close_idle = || {
+            let links = Vec::from_iter(lock(&self.table).open.values().cloned());
+            links.iter().filter(|link| link.usage().idle >= IDLE_AFTER).for_each(|link| link.cut());
+            links.len()
+        };
+        let _late = timeout(DRAIN_LIMIT, async {
+            while close_idle() > 0 {
+                sleep(DRAIN_PAUSE).await;
+            }
+        })
+        .await;
+    }
+
+    /// Runs for as long as there are connections.
+    async fn watch_memory(self: Arc<Self>) {
+        let mut pause = MEASURE_EVERY;
+        loop {
+            sleep(pause).await;
+            let (began, mut table) = (orama_runtime::now(), lock(&self.table));
+            (table.is_watched, table.is_short_of_memory) = (!table.open.is_empty(), false);
+            if !table.is_watched {
+                return;
+            }
+            // Asking every socket takes long, and is needless while the whole machine has little data queued.
+            if machine_queued_bytes()
+                .is_none_or(|bytes| bytes > self.capacity.queue_bytes(table.open.len()) / 2)
+            {
+                table.make_room(&self.capacity);
+            }
+            pause = MEASURE_EVERY.max(4 * orama_runtime::elapsed(began));
+        }
+    }
+}
+
+impl Table {
+    fn make_room(&mut self, capacity: &Capacity) {
+        let (ids, usage): (Vec<u64>, Vec<_>) = self.open.iter().map(|(id, link)| (*id, link.usage())).unzip();
+        let queued_bytes: usize = usage.iter().map(|link| link.queued_bytes).sum();
+        self.is_short_of_memory = queued_bytes > capacity.queue_bytes(ids.len()) / 2;
+        let mut excess = capacity.excess(&usage);
+        if excess.is_empty() && self.is_short_of_memory {
+            // Stalled clients would otherwise keep all new connections slow.
+            excess.extend(
+                (0..ids.len()).filter(|at| usage[*at].queued_bytes > 0 && usage[*at].idle >= IDLE_AFTER),
+            );
+        }
+        if excess.is_empty() {
+            return;
+        }
+        excess.iter().filter_map(|index| self.open.remove(&ids[*index])).for_each(|link| link.cut());
+        if self.recently_cut() == 0 {
+            tracing::warn!(open = ids.len(), queued_bytes, "too many visitors: closing the longest idle");
+        }
+        self.cut = Some((self.recently_cut() + excess.len(), orama_runtime::now()));
+    }
+
+    fn recently_cut(&self) -> usize {
+        self.cut.filter(|(_, at)| orama_runtime::elapsed(*at) < REPORT_FOR).map_or(0, |(count, _)| count)
+    }
+}
+
+/// Returns the memory of all TCP buffers of this machine.
+fn machine_queued_bytes() -> Option<usize> {
+    let text = std::fs::read_to_string("/proc/self/net/sockstat").ok()?;
+    let (_, pages) = text.lines().find(|line| line.starts_with("TCP:"))?.split_once(" mem ")?;
+    pages.parse::<usize>().ok()?.checked_mul(PAGE_BYTES)
+}
+
+#[cfg(test)]
+mod tests;
