@@ -98,7 +98,6 @@ fn data_is_set_aside_and_comes_back(owned: &mut OwnedCluster) {
     };
     assert!(aside(owned, &["registry"]).unwrap_err().message().contains("part of OramaOS"));
     assert_eq!(aside(owned, &["postgres"]).or_fail()["copy"], "aside-1");
-    cut_the_power(owned);
     answers_with(owned, TOKEN, "404");
     assert!(
         aside(owned, &["postgres", "--restore", "aside-7"]).unwrap_err().message().contains("has no copy")
@@ -108,6 +107,7 @@ fn data_is_set_aside_and_comes_back(owned: &mut OwnedCluster) {
     assert!(has_alarm());
     aside(owned, &["postgres", "--delete", "aside-3"]).or_fail();
     assert!(!has_alarm());
+    cut_the_power(owned);
     answers_with(owned, TOKEN, "kept");
     owned.told("the database was set aside, and has come back");
 }
