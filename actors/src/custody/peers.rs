@@ -357,14 +357,14 @@ fn checked(index: usize, peer: &Peer, own: Ipv4Net) -> Result<(Ipv4Addr, PublicK
 /// Peers that stay even if the list omits them: guardians of the node's key that it does not expel, which then count as
 /// leaving, and in an owner's cluster all nodes that have been guardians, or one list could partition the cluster.
 fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec<PeerState> {
-    let mut guardians = state.custody.guardians();
-    if state.custody.begun() > state.custody.generation() {
-        // A split over some of these may be committed any moment.
-        guardians.extend(state.custody.stale().iter().cloned());
-    }
+    let (guardians, is_splitting) =
+        (state.custody.guardians(), state.custody.begun() > state.custody.generation());
     let keeps = |peer: &&PeerState| {
         let at = |address: Ipv4Addr| peer.allowed_ips.contains(&format!("{address}/32"));
-        peer.node_id.is_some() && guardians.iter().any(|guardian| at(guardian.wg_ip))
+        // A split over the stale guardians may be committed any moment, unless it was abandoned because one
+        // of them is leaving. No other split may follow, so that guardian would stay a peer for ever.
+        let pending = state.custody.stale().iter().filter(|_| is_splitting && !peer.leaving);
+        peer.node_id.is_some() && guardians.iter().chain(pending).any(|guardian| at(guardian.wg_ip))
     };
     // Where the owner admits each node, no gateway has one expelled or its shares moved without him.
     let has_left = |peer: &PeerState| {

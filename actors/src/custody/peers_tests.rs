@@ -1,4 +1,4 @@
-use orama_keyshare::lifecycle::Custody;
+use orama_keyshare::lifecycle::{Custody, Guardian};
 use orama_keyshare::{Digest, Holder, ShareSet, Threshold};
 use orama_volume::{PrivateKeyText, WireguardState};
 use orama_wallet::{SecretKey, statement};
@@ -402,4 +402,23 @@ fn a_dismissal_that_the_header_has_no_room_for_still_voids_its_invites() {
     door.shut_for((0..=PEERS_MAX).map(machine).collect());
     let tomorrow = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 86_400;
     assert!(door.removed().covers("node-0", &key(0)) && door.removed().voids_invite("node-0", tomorrow));
+}
+
+#[test]
+fn a_guardian_of_an_abandoned_split_goes_once_it_is_known_to_leave() {
+    let list = |lasts: &[u8]| PeerList {
+        peers: lasts.iter().map(|last| entry(*last, *last)).collect(),
+        ..PeerList::default()
+    };
+    let mut state = split_state();
+    state.wireguard.peers = merged(&state, &list(&[2, 3, 4, 5]), None).unwrap().peers;
+    let mut guardians = state.custody.guardians();
+    guardians.insert(Guardian { wg_ip: [10, 0, 0, 5].into(), node_id: "node-10.0.0.5".into() });
+    state.custody = state.custody.begin(&guardians).unwrap();
+    // Node 4 has a share of the current split, so it stays.
+    for expected in [vec![key(4), key(5)], vec![key(4)]] {
+        state.wireguard.peers = merged(&state, &list(&[2, 3]), None).unwrap().peers;
+        let leaving = state.wireguard.peers.iter().filter(|peer| peer.leaving);
+        assert_eq!(Vec::from_iter(leaving.map(|peer| peer.public_key.clone())), expected);
+    }
 }
