@@ -7,6 +7,7 @@ mod backup;
 mod cluster;
 mod customize;
 mod debian;
+mod examples;
 mod fleet;
 mod names;
 mod samples;
@@ -56,6 +57,8 @@ enum What {
     },
     /// Starts in the sandbox against a bare process and other sandboxes; throughput of services inside and outside.
     Spawn(spawn::Arguments),
+    /// nginx and PostgreSQL under their profiles, against a plain chroot. Needs root and wrk.
+    Examples(examples::Arguments),
     /// Fetching shares from guardians 50 ms away; splitting and combining keys against vsss-rs. Fails when an aim is missed.
     Unlock(unlock::Arguments),
     /// The download for a small fix, or between two images, against zstd and bsdiff; installing against dd.
@@ -78,7 +81,7 @@ enum What {
     Writes(writes::Arguments),
     /// A backup against `curl | age | rclone rcat`, and the gateway's peak memory. Fails when an aim is missed.
     Backup(backup::Arguments),
-    /// A connection for a service's public name through the gateway, against HAProxy. Fails when an aim is missed.
+    /// Connections for a service's public name, against HAProxy. Needs root, and fails when an aim is missed.
     Names,
     /// `orama image customize` against `cp`. Fails when it takes more than twice as long.
     Customize(customize::Arguments),
@@ -110,6 +113,8 @@ pub enum BenchError {
     Writes(#[from] writes::WritesError),
     #[error(transparent)]
     Customize(#[from] customize::Error),
+    #[error("cannot measure the examples")]
+    Examples(#[source] examples::Error),
     #[error("an aim is missed: see above")]
     Missed,
     #[error("an aim is missed, or the measurement failed: see above")]
@@ -169,6 +174,9 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
         What::Boot { runs, image } if image.is_empty() => boot(*runs),
         What::Boot { runs, image } => debian::compare(image, *runs),
         What::Spawn(arguments) => Ok(spawn::run(arguments)?),
+        What::Examples(arguments) => {
+            examples::run(arguments).map_err(BenchError::Examples)?.then_some(()).ok_or(BenchError::Missed)
+        }
         What::Unlock(arguments) => Ok(unlock::run(arguments)?),
         What::Update(arguments) => Ok(update::run(arguments)?),
         What::Cluster { leaders } => Ok(cluster::run(&Workspace::find()?, *leaders)?),
