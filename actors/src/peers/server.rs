@@ -22,8 +22,10 @@ pub(crate) fn serve(
     handlers: impl Fn(&mut web::ServiceConfig) + Clone + Send + Sync + 'static,
 ) -> std::io::Result<Server> {
     let listener = orama_http::listen(SocketAddr::from((address, RELEASE_PORT)))?;
+    // Nodes that share a loopback interface all connect from 127.0.0.1, and would evict each other.
+    let each = if address.is_loopback() { CONNECTIONS } else { CONNECTIONS_EACH };
     let terms = Terms {
-        connections: Connections::with_each(CONNECTIONS, CONNECTIONS_EACH),
+        connections: Connections::with_each(CONNECTIONS, each),
         tls: None,
         signals: false,
         blocking_threads: BLOCKING_THREADS,

@@ -6,7 +6,7 @@ use super::*;
 
 #[actix::test]
 async fn a_handler_without_a_row_is_closed_and_replies_are_bounded() {
-    let node = Ipv4Addr::new(127, 97, 6, 1);
+    let node = Ipv4Addr::new(127, 96, 2, 1);
     let profile = async |service: web::Path<String>| match service.as_str() {
         "fine" => HttpResponse::Ok().json("text"),
         "large" => HttpResponse::Ok().json("x".repeat(PROFILE.reply_limit_bytes)),

@@ -179,7 +179,7 @@ mod tests {
         let piece = vec![7; 1 << 20];
         let hash = orama_release::Hash::of(&piece);
         store.put(&hash, &piece).unwrap();
-        let address = Ipv4Addr::new(127, 97, 5, 2);
+        let address = Ipv4Addr::new(127, 96, 1, 2);
         actix_rt::spawn(serve(volume.path(), address).unwrap());
         let begun = Instant::now();
         let fetched = (0..6).map(|_| {
@@ -200,7 +200,7 @@ mod tests {
     #[actix::test]
     async fn a_request_that_never_ends_does_not_hold_its_connection() {
         let volume = tempfile::tempdir().unwrap();
-        let address = Ipv4Addr::new(127, 97, 5, 1);
+        let address = Ipv4Addr::new(127, 96, 1, 1);
         actix_rt::spawn(serve(volume.path(), address).unwrap());
         let patience = Duration::from_secs(20);
         let held = tokio::task::spawn_blocking(move || {
