@@ -32,6 +32,8 @@ use crate::{suggest, text};
 const PAUSE: Duration = Duration::from_secs(2);
 /// A group that has no leader this long after its recovery was planned is having another outage.
 const RECENT_SECONDS: u64 = 24 * 3600;
+const REGISTRY: &str = "registry";
+const NOT_YET_REMOVED: &str = "the nodes have dropped the node, but the registry has no leader to remove it";
 
 #[derive(Args)]
 pub struct RecoverArgs {
@@ -140,13 +142,19 @@ pub fn after_dismissals<'a>(
     // Older agents have no survey, and recover by themselves.
     let Some(entry) = Entry::of_files(at, &[], output)? else { return Ok(()) };
     let Ok(survey) = entry.survey() else { return Ok(()) };
+    fork::check_registry_can_elect(&survey)?;
     let Ok(plan) = Plan::without_removing(&survey) else { return Ok(()) };
     if plan.refusal().is_some() {
         return Ok(());
     }
     let recover = suggest::command(&["cluster", "recover"]);
     if entry.latest_recovery()?.is_some_and(|latest| latest.remove.is_empty() && plan.may_undo(&latest)) {
-        output.warning(&format!("the chosen side of a fork was lost before it was copied; run `{recover}`"));
+        let lost = "the chosen side of a fork was lost before it was copied";
+        if has_no_leader(&survey, REGISTRY) {
+            return Err(Failure::new(Exit::Unfinished, format!("{NOT_YET_REMOVED}: {lost}"))
+                .next(format!("run `{recover}`, and then this command again")));
+        }
+        output.warning(&format!("{lost}; run `{recover}`"));
         return Ok(());
     }
     if let Some(node_id) = plan.needed_survivor() {
@@ -158,6 +166,10 @@ pub fn after_dismissals<'a>(
     }
     crate::output::stderr_line(&plan.to_string());
     entry.submit(&plan.statement(&entry.peer_keys()?), wallet, output)
+}
+
+fn has_no_leader(survey: &ReplicaSurvey, service: &str) -> bool {
+    survey.groups.iter().any(|group| group.service == service && group.leader().is_none())
 }
 
 fn has_begun(recovery: &Recovery, survey: &ReplicaSurvey) -> bool {

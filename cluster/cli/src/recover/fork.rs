@@ -10,7 +10,7 @@ use orama_protocol::replicas::{Epoch, Fork, Group, Recovery, Replica, ReplicaSur
 use serde_json::json;
 
 use super::entry::Entry;
-use super::{PAUSE, RecoverArgs, awaited_by};
+use super::{NOT_YET_REMOVED, PAUSE, REGISTRY, RecoverArgs, awaited_by, has_no_leader};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::wait::Wait;
@@ -55,6 +55,16 @@ pub fn run<'a>(
     Ok(())
 }
 
+/// Fails if no gateway can answer until the owner has chosen a side, so that a removal does not wait for one.
+pub fn check_registry_can_elect(survey: &ReplicaSurvey) -> Result<(), Failure> {
+    if !survey.forks.contains_key(REGISTRY) || !has_no_leader(survey, REGISTRY) {
+        return Ok(());
+    }
+    let choose = suggest::command(&["cluster", "recover", "--from", "NODE", "--service", REGISTRY]);
+    Err(Failure::new(Exit::Unfinished, format!("{NOT_YET_REMOVED}: its replicas have forked"))
+        .next(format!("choose a side with `{choose}`, and then run this command again")))
+}
+
 fn refuse(exit: Exit, service: &str, why: &str) -> Failure {
     Failure::new(exit, text::printable(&format!("cannot recover {service}: {why}"), 300))
         .next(format!("`{}` names the node and service of each fork", suggest::command(&["status"])))
@@ -80,9 +90,11 @@ fn plan(survey: &ReplicaSurvey, service: &str, source: &str) -> Result<Epoch, Fa
     }
     if let Some(node_id) = fork.unaware.first() {
         let why = format!("the release of {node_id} cannot choose a side of a fork");
-        return Err(
-            refuse(Exit::Failed, service, &why).next("update that node, or rebuild the forked replica")
-        );
+        // The forked replica counts as down, so the disruption budget may refuse an ordinary update.
+        let update = suggest::command(&["node", "update", &text::printable(node_id, 64), "--now", "--force"]);
+        return Err(refuse(Exit::Failed, service, &why).next(format!(
+            "run `{update}`, with --at FILE if no gateway answers, or discard the forked side with a rebuild"
+        )));
     }
     let (before, runs) = (group.voters(), |node_id: &str| group.state(node_id).is_some());
     let members = group.replicas.iter().filter(|(_, replica)| **replica != Replica::Removed);
@@ -215,5 +227,19 @@ mod tests {
         assert_eq!(still_running(Some(first.clone()), &survey), first.restart);
         let after_quorum_loss = Recovery { remove: [("g".into(), String::new())].into(), ..first };
         assert!(still_running(Some(after_quorum_loss), &survey).is_empty());
+    }
+
+    #[test]
+    fn a_removal_does_not_wait_for_a_registry_that_has_forked_and_has_no_leader() {
+        let mut survey = survey("a", "de", "");
+        assert!(check_registry_can_elect(&survey).is_ok(), "only rqlite has forked");
+        survey.groups[0].service = REGISTRY.into();
+        assert!(check_registry_can_elect(&survey).is_ok(), "an election may still end");
+        survey.forks.insert(REGISTRY.into(), Fork::default());
+        assert!(check_registry_can_elect(&survey).is_err_and(|failure| failure.what().contains("forked")));
+        if let Some(Replica::Running(state)) = survey.groups[0].replicas.get_mut("b") {
+            state.leader = Some("b".into());
+        }
+        assert!(check_registry_can_elect(&survey).is_ok(), "the other side has a leader");
     }
 }
