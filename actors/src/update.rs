@@ -460,6 +460,11 @@ impl Handler<Order> for UpdateActor {
         if order == UpdateOrder::Apply && is_resharing(&self.links.facts) {
             return Err(OrderRefused::NotNow("the volume key is being reshared".into()));
         }
+        // The trial could not judge the release, and a broken one could be neither rolled back nor replaced.
+        if order == UpdateOrder::Apply && crate::service::replicas::has_fork(&self.links.facts) {
+            let why = "a replica has forked; end the fork first (see docs/runbooks/restored-disk.md)";
+            return Err(OrderRefused::NotNow(why.into()));
+        }
         if order == UpdateOrder::Apply
             && !open.dropped.is_accepted
             && let Some(loss) = open.loss(&self.links.facts)

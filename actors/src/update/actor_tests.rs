@@ -501,6 +501,16 @@ async fn only_a_reshare_in_progress_keeps_a_node_from_its_update() {
 }
 
 #[actix::test]
+async fn a_node_with_a_forked_replica_is_updated_only_after_the_fork() {
+    let node = Node::with_release(Ipv4Addr::new(127, 96, 3, 1)).await;
+    let apply = async || node.link.ask(Order { order: UpdateOrder::Apply, version: None }).await.unwrap();
+    node.facts.set_alarm("fork-rqlite", "the other nodes went on without writes that this node has");
+    assert!(matches!(apply().await, Err(OrderRefused::NotNow(why)) if why.contains("forked")));
+    node.facts.clear_alarm("fork-rqlite");
+    assert_eq!(apply().await, Ok(()));
+}
+
+#[actix::test]
 async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
     let [own, next] = addresses(7, 2)[..] else { panic!("two") };
     let node = Node::with_release(own).await;
