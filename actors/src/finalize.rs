@@ -26,9 +26,9 @@ const ALARM: &str = "finalize";
 /// How often the soak time is stored: a reboot loses at most this much of it.
 const COUNT_EVERY: Duration = Duration::from_secs(600);
 
-/// Whether this node has ever finalized a release. Until then its other slot may hold one from before finalizing existed.
-pub(crate) fn has_finalized_any(volume_root: &Path) -> bool {
-    matches!(FILE.read(volume_root), Ok(Some(it)) if it.finalized.is_some())
+/// Whether every release that this node can roll back to knows the epochs of a recovery. Those came with finalizing.
+pub(crate) fn knows_epochs(volume_root: &Path) -> bool {
+    matches!(FILE.read(volume_root), Ok(Some(it)) if it.began_with_record || it.finalized.is_some())
 }
 
 /// Whether every release that this node can roll back to keeps rotated secrets. Those came with finalizing.

@@ -12,10 +12,12 @@ use crate::ledger::messages::FinalizeError;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Progress {
-    /// The release that the next two members are about.
+    /// The release that `is_first` and `soaked_seconds` are about.
     pub version: String,
     /// The node was enrolled with it, so no older release has seen its data.
     pub is_first: bool,
+    /// The node was enrolled on release 0.3 or later and has been updated since, so neither slot holds release 0.2.
+    pub began_with_record: bool,
     pub soaked_seconds: u64,
     /// The latest release that was finalized here.
     pub finalized: Option<String>,
@@ -36,7 +38,8 @@ impl Progress {
         if self.version == version {
             return self;
         }
-        Self { version: version.into(), finalized: self.finalized, ..Self::default() }
+        let began_with_record = self.is_first || self.began_with_record;
+        Self { version: version.into(), began_with_record, finalized: self.finalized, ..Self::default() }
     }
 }
 
@@ -53,5 +56,19 @@ pub(super) fn obey(
         FinalizeStep::Disarm => Ok(release.can_roll_back.then_some(FinalizeStep::Disarm)),
         FinalizeStep::Commit if release.can_roll_back => Err(FinalizeError::Armed),
         FinalizeStep::Commit => Ok((!release.finalized).then_some(FinalizeStep::Commit)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_remembers_that_it_never_ran_a_release_without_this_record() {
+        let enrolled = Progress::new("2", true, false, true);
+        assert!(enrolled.booted("3").booted("2").booted("4").began_with_record);
+        // This node came from a release that wrote no record, and may have been rolled back to it since.
+        let updated = Progress::new("2", false, false, false);
+        assert!(!updated.booted("3").booted("4").began_with_record);
     }
 }

@@ -105,7 +105,7 @@ impl Record {
     /// Raft certificate: the removed voters could overwrite its log, and no rolling update could upgrade such
     /// a cluster again. A release without fork detection would let the leader overwrite this node's side.
     pub fn bars_rollback(volume_root: &Path) -> Option<String> {
-        let knows_epochs = crate::finalize::has_finalized_any(volume_root);
+        let knows_epochs = crate::finalize::knows_epochs(volume_root);
         std::fs::read_dir(volume_root.join(AGENT_DIRECTORY)).ok()?.find_map(|entry| {
             let name = entry.ok()?.file_name();
             let service = name.to_str()?.strip_prefix("replica-")?.strip_suffix(".json")?;
@@ -212,9 +212,11 @@ mod tests {
         Record::entering("registry", epoch, false).store(root).unwrap();
         assert!(Record::bars_rollback(root).unwrap().starts_with("registry was recovered"));
 
-        let progress = r#"{"version":"3","finalized":"2"}"#;
-        std::fs::write(root.join(AGENT_DIRECTORY).join("finalize.json"), progress).unwrap();
-        assert_eq!(Record::bars_rollback(root), None);
+        for progress in [r#"{"version":"3","finalized":"2"}"#, r#"{"version":"3","began_with_record":true}"#]
+        {
+            std::fs::write(root.join(AGENT_DIRECTORY).join("finalize.json"), progress).unwrap();
+            assert_eq!(Record::bars_rollback(root), None);
+        }
 
         Record { forked: true, ..Record::load("rqlite", root).unwrap() }.store(root).unwrap();
         assert!(Record::bars_rollback(root).unwrap().starts_with("rqlite has forked"));

@@ -245,10 +245,12 @@ fn rests(world: &World, members: &[&Node], node: &Node) -> Verdict {
     }
     for &guardian in members {
         let is_holder = node.holders().any(|holder| holder.node_id == guardian.id);
-        // A guardian's snapshot brings deleted shares back. A restored node never deletes the shares of
-        // generations that its header does not know.
+        // A guardian's snapshot brings deleted shares back, until the node next reshares with it. A restored
+        // node never deletes the shares of generations that its header does not know.
         let is_left_by_restore = |generation: &u64| match generation.cmp(&node.generation()) {
-            std::cmp::Ordering::Less => world.suffers(guardian, Harm::Rewind),
+            std::cmp::Ordering::Less => {
+                world.suffers(guardian, Harm::Rewind) && (!is_holder || world.has_rewound(guardian, node))
+            }
             std::cmp::Ordering::Equal => !is_holder && world.suffers(node, Harm::Rewind),
             std::cmp::Ordering::Greater => [node, guardian].iter().any(|it| world.suffers(it, Harm::Rewind)),
         };

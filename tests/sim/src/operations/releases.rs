@@ -68,18 +68,12 @@ impl Operations {
 
     async fn roll_back(&self, from: String, to: String, dice: &mut Dice) -> Option<()> {
         let operator = self.operator.clone();
-        // The runbook for a lost quorum describes this refusal.
-        const BARRED: &str = "could not rejoin it; publish a fixed release";
         // An interrupted run may have done all the work.
         let command =
             Command::new(format!("node rollback --all --from {from} --yes {WAIT}")).unless(move |ended| {
-                ended.error.contains(BARRED)
-                    || (ended.code == Some(5) && operator.members().iter().all(|it| it.version() != from))
+                ended.code == Some(5) && operator.members().iter().all(|it| it.version() != from)
             });
         let ended = self.operator.request(Request::Rollback { version: to }, &command, dice).await;
-        if ended.error.contains(BARRED) {
-            return self.publish(&self.next_version(), Goal::ALL, true).await;
-        }
         self.count(Operation::Rollback, &ended)
     }
 
