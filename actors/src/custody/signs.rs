@@ -92,8 +92,14 @@ impl Signs {
 }
 
 impl CustodyActor {
+    /// Sends a heartbeat. Once a reboot is announced it repeats that instead, since the services may take
+    /// longer to stop than one announcement lasts.
     pub(super) fn show_alive(&mut self, context: &mut Context<Self>) {
-        let Some(open) = self.open.as_mut() else { return };
+        // A node that is leaving announces nothing, or a guardian that missed the deletion would release its share.
+        let Some(open) = self.open.as_mut().filter(|open| open.withdrawal.is_none()) else { return };
+        if *open.signs.silent.borrow() {
+            return context.notify(AnnounceReboot);
+        }
         let heartbeat = open.show(Presence::Alive);
         let shown = open.signs.unless_silent(heartbeat).into_actor(self);
         context.spawn(shown.map(|answers, actor, _| actor.take_answers(answers.unwrap_or_default())));

@@ -350,6 +350,30 @@ async fn a_heartbeat_that_arrives_after_the_announcement_of_a_reboot_does_not_ca
 }
 
 #[actix::test]
+async fn a_stop_that_outlasts_the_announcement_of_a_reboot_causes_no_hold() {
+    use orama_actors::custody::{AnnounceReboot, CustodySettings};
+    let guardians = Guardians::start();
+    let base = enrolled(&guardians).await;
+    let node = boot(base.path(), &guardians);
+    node.wait_for(Phase::Running, SOON).await;
+    let relay = Relay::to(&guardians).await;
+    relay.release().await;
+    let mut settings = CustodySettings::new(relay.port);
+    settings.show_every = Duration::from_secs(1);
+    node.start_custody_with(settings);
+    until("the node has read its record", || node.registry.facts.custody().is_some()).await;
+    node.registry.custody.ask(AnnounceReboot).await.unwrap();
+    guardians.pass(20 * 60);
+    // The first of these rounds may have begun before, and the last may be unanswered.
+    let enough = relay.announcements() + 3 * usize::from(COUNT);
+    until("further announcements", || relay.announcements() >= enough).await;
+    // The announcement with which this reboot begins must not help.
+    relay.cut();
+    reboot(&node).await;
+    unlocks_at_once_after_a_long_reboot(base.path(), &guardians).await;
+}
+
+#[actix::test]
 async fn the_power_button_closes_the_volume_and_is_announced() {
     let guardians = Guardians::start();
     let base = enrolled(&guardians).await;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,6 +21,8 @@ struct Heartbeats {
     released: watch::Sender<bool>,
     delayed: AtomicUsize,
     answered: AtomicUsize,
+    announcements: AtomicUsize,
+    is_cut: AtomicBool,
 }
 
 impl Relay {
@@ -44,6 +46,16 @@ impl Relay {
         self.heartbeats.delayed.load(Ordering::Relaxed)
     }
 
+    /// Announcements of a reboot that the node has sent.
+    pub fn announcements(&self) -> usize {
+        self.heartbeats.announcements.load(Ordering::Relaxed)
+    }
+
+    /// Drops every further connection.
+    pub fn cut(&self) {
+        self.heartbeats.is_cut.store(true, Ordering::Relaxed);
+    }
+
     /// Delivers the heartbeats, and returns when the guardians have answered all of them.
     pub async fn release(&self) {
         self.heartbeats.released.send_replace(true);
@@ -59,6 +71,9 @@ async fn forward(
     heartbeats: Arc<Heartbeats>,
 ) -> std::io::Result<()> {
     const HEARTBEAT: &[u8] = br#"{"state":"alive"}"#;
+    if heartbeats.is_cut.load(Ordering::Relaxed) {
+        return Ok(());
+    }
     let mut guardian = TcpStream::connect(guardian).await?;
     let (mut buffer, mut first) = ([0; 4096], [0; 1]);
     let heartbeat = loop {
@@ -69,7 +84,11 @@ async fn forward(
         match &buffer[..length] {
             [] => return Ok(()),
             bytes if bytes.ends_with(HEARTBEAT) => break bytes,
-            bytes => guardian.write_all(bytes).await?,
+            bytes => {
+                guardian.write_all(bytes).await?;
+                let is_announcement = String::from_utf8_lossy(bytes).contains(r#""state":"rebooting""#);
+                heartbeats.announcements.fetch_add(is_announcement.into(), Ordering::Relaxed);
+            }
         }
     };
     heartbeats.delayed.fetch_add(1, Ordering::Relaxed);
