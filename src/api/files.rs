@@ -79,7 +79,7 @@ impl<'a> Folder<'a> {
                 let was = state(&self.node.registry.facts, &self.name);
                 let replaced = self.while_stopped(move |archive, go_on| archive.replace(&data, go_on)).await;
                 // Before the start, as what is left counts against the service's quota.
-                let discarded = self.work(false, |archive, _| archive.discard()).await;
+                let discarded = self.work(false, |archive, go_on| archive.discard_while(go_on)).await;
                 // A restart, as one that began at the moment of the switch may see the old folder.
                 let is_up_again = is_up(state(&self.node.registry.facts, &name));
                 if is_up(was) || is_up_again {
@@ -92,7 +92,7 @@ impl<'a> Folder<'a> {
                     Error::other(format!("it has switched, but the old data is left: {error}"))
                 })?;
             }
-            FilesStep::Discard => self.work(false, |archive, _| archive.discard()).await?,
+            FilesStep::Discard => self.work(false, |archive, go_on| archive.discard_while(go_on)).await?,
         }
         Ok(b"{}".into())
     }

@@ -50,17 +50,22 @@ async fn perform(
         return Err("the command has expired; check which copies exist before you repeat it".into());
     }
     let policy = facts.policy(&name).ok_or("this node has no such service")?;
-    policy.check_set_aside()?;
+    policy.check_data_command(matches!(action, DataAction::Delete(_)))?;
     let (copies, new) = (DataCopies::of(policy.filesystem.writable.clone()), DataCommand::copy(sequence));
     let wanted = match action {
-        DataAction::Delete(copy) => return blocking(move || copies.delete(&copy)).await,
+        DataAction::Delete(copy) => return delete(facts, copies, copy).await,
         DataAction::Restore(copy) => Some(copy),
         DataAction::SetAside => None,
         _ => return Err("this release does not know the command".into()),
     };
     let _turn = facts.data_folders().try_lock().map_err(|_| "a backup or restore is under way; try again")?;
-    let checked = (copies.clone(), wanted.clone());
-    blocking(move || checked.0.check_switch(checked.1.as_deref()).map(drop)).await?;
+    let is_done = {
+        let (copies, wanted, new) = (copies.clone(), wanted.clone(), new.clone());
+        blocking(move || Ok(copies.check_switch(wanted.as_deref(), &new)?.is_none())).await?
+    };
+    if is_done {
+        return Ok(());
+    }
     let was_stopped = facts.services().get(&name).is_none_or(|status| status.state == ServiceState::Stopped);
     let stopped = services.ask(StopService { name: name.clone() }).await;
     stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
@@ -73,9 +78,19 @@ async fn perform(
     moved
 }
 
+/// Ends early when the node goes down, since an open folder would keep the volume from being closed.
+async fn delete(facts: &Facts, copies: DataCopies, copy: String) -> Result<(), String> {
+    let node = facts.watch();
+    let go_on = move || match node.borrow().phase {
+        phase if phase.may_run_services() => Ok(()),
+        phase => Err(std::io::Error::other(format!("the node is {}; delete the rest later", phase.name()))),
+    };
+    blocking(move || copies.delete(&copy, &go_on)).await
+}
+
 async fn report_copies(facts: &Facts) {
     let policies = facts.profiles_in_use().into_keys().filter_map(|name| facts.policy(&name));
-    for policy in policies.filter(|policy| policy.check_set_aside().is_ok()) {
+    for policy in policies.filter(|policy| policy.check_data_command(true).is_ok()) {
         let (name, copies) = (&policy.name, DataCopies::of(policy.filesystem.writable.clone()));
         let Ok(copies) = blocking(move || copies.list()).await else { continue };
         let text = format!(

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use orama_sandbox::StepRecord;
+use orama_sandbox::{DataCopies, StepRecord};
 
 use super::cluster::Cluster;
 use super::disk::{Disk, Keeps};
@@ -65,8 +65,9 @@ fn a_step_counts_only_once_its_result_survives_a_power_cut() {
         check(|service| {
             service.begin_step();
             service.cut_power(keeps);
+            let copies = usize::from(service.result.exists());
             assert!(service.is_due() && !service.result.exists(), "{keeps:?}");
-            assert_eq!(service.folders_aside(), 1, "what an earlier boot wrote is never deleted");
+            assert_eq!(service.folders_aside(), copies, "what an earlier boot wrote is never deleted");
 
             service.begin_step();
             service.record.finish(&service.result).unwrap();
@@ -102,6 +103,10 @@ fn a_step_beside_existing_data_is_repeated_and_nothing_is_removed() {
         service.record.finish(&other_step).unwrap();
         assert!(service.is_due() && service.result.exists());
         assert_eq!(fs::read_to_string(rows).unwrap(), "kept");
+
+        let copies = DataCopies::of(vec![service.data.clone()]);
+        copies.switch(None, "aside-1").and_then(|()| copies.switch(Some("aside-1"), "aside-2")).unwrap();
+        assert!(service.is_due(), "the record moves with the data");
     });
 }
 
@@ -113,10 +118,10 @@ fn data_of_a_release_without_the_record_is_never_initialised_again() {
     });
     check(|service| {
         service.begin_step();
-        service.record.end().unwrap();
+        service.record.end(SystemTime::now() - LIMIT).unwrap();
         // The step has failed. The node is rolled back, and that release runs the service.
         let rows = service.data.join("rows");
-        File::create(&rows).unwrap().set_modified(SystemTime::now() + LIMIT / 2).unwrap();
+        File::create(&rows).unwrap();
         service.record = service.record.clone().after_reboot();
         assert!(!service.is_due() && rows.exists());
     });
@@ -131,5 +136,29 @@ fn a_release_that_lists_the_folders_in_another_order_finds_the_record() {
         service.begin_step();
         service.record = StepRecord::of(vec![cache, service.data.clone()]).after_reboot();
         assert!(service.is_due() && !service.result.exists());
+    });
+}
+
+#[test]
+fn a_partial_result_with_a_future_date_is_set_aside_and_the_owner_can_bring_it_back() {
+    check(|service| {
+        service.begin_step();
+        File::open(&service.result).unwrap().set_modified(SystemTime::now() + 2 * LIMIT).unwrap();
+        service.record = service.record.clone().after_reboot();
+        assert!(service.is_due() && !service.result.exists());
+
+        let copies = DataCopies::of(vec![service.data.clone()]);
+        copies.switch(copies.list().unwrap().first().map(String::as_str), "aside-1").unwrap();
+        assert!(!service.is_due());
+    });
+}
+
+#[test]
+fn a_step_that_wrote_nothing_leaves_no_copy() {
+    check(|service| {
+        service.record.begin(Some(&service.result), LIMIT).unwrap();
+        service.record = service.record.clone().after_reboot();
+        assert!(service.is_due());
+        assert_eq!(service.folders_aside(), 0);
     });
 }

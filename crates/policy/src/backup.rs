@@ -56,10 +56,12 @@ impl crate::Policy {
     }
 
     /// Refuses to set aside the data of a service that has none, or whose data other nodes rely on.
-    pub fn check_set_aside(&self) -> Result<(), &'static str> {
+    /// Such a service can still have a copy from an unfinished prepare step, which may be deleted.
+    pub fn check_data_command(&self, only_deletes: bool) -> Result<(), &'static str> {
+        let is_replicated = !self.cluster.join.is_empty() || self.cluster.membership.is_some();
         if self.filesystem.writable.is_empty() {
             Err("it has no writable path")
-        } else if !self.is_added() || !self.cluster.join.is_empty() || self.cluster.membership.is_some() {
+        } else if !self.is_added() || (is_replicated && !only_deletes) {
             Err("it is replicated or part of OramaOS; for a database, use `orama cluster rebuild`")
         } else {
             Ok(())

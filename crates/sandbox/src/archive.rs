@@ -43,6 +43,8 @@ impl Archive {
     /// Regular files, folders and symbolic links, with their permissions; sockets and pipes are left out.
     pub fn pack(&self, data: &Path, go_on: GoOn<'_>) -> Result<()> {
         let top = open_folder(data)?;
+        // An interrupted restore may have left all the old data here.
+        self.discard_while(go_on)?;
         let file = self.begin()?;
         let mut tar = Builder::new(BufWriter::with_capacity(BLOCK_BYTES, Guarded { file: &file, go_on }));
         add_folder(&mut tar, &top, Path::new(""), 0)?;
@@ -100,7 +102,7 @@ impl Archive {
         let old = open_folder(data)?.metadata()?;
         let owner = (Some(Uid::from_raw(old.uid())), Some(Gid::from_raw(old.gid())));
         let other = self.0.join(OTHER);
-        remove(&other)?;
+        remove_while(&other, go_on)?;
         DirBuilder::new().mode(0o700).create(&other)?;
         let top = open_folder(&other)?;
         self.for_each_entry(&mut |entry, content| {
@@ -116,6 +118,11 @@ impl Archive {
 
     pub fn discard(&self) -> Result<()> {
         remove(&self.0)
+    }
+
+    /// Like [`Self::discard`]. If `go_on` fails, the next call removes the rest.
+    pub fn discard_while(&self, go_on: GoOn<'_>) -> Result<()> {
+        remove_while(&self.0, go_on)
     }
 
     fn begin(&self) -> Result<File> {
@@ -268,14 +275,18 @@ fn add_folder(tar: &mut Builder<impl Write>, folder: &File, path: &Path, depth: 
     })
 }
 
-/// `fs::remove_dir_all` recurses as deep as the service has nested its folders, which could overflow the stack of PID 1.
 pub(crate) fn remove(path: &Path) -> Result<()> {
+    remove_while(path, &|| Ok(()))
+}
+
+/// `fs::remove_dir_all` recurses as deep as the service has nested its folders, which could overflow the stack of PID 1.
+pub(crate) fn remove_while(path: &Path, go_on: GoOn<'_>) -> Result<()> {
     let top = match open_folder(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         opened => opened?,
     };
     loop {
-        empty(&top, &top, 0)?;
+        empty(&top, &top, 0, go_on)?;
         match fs::remove_dir(path) {
             Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {}
             removed => return removed,
@@ -284,8 +295,9 @@ pub(crate) fn remove(path: &Path) -> Result<()> {
 }
 
 /// What lies too deep is moved into `top`, for the next round.
-fn empty(top: &File, folder: &File, depth: usize) -> Result<()> {
-    for_each_name(folder, &mut |name| match unlinkat(folder, name, UnlinkatFlags::NoRemoveDir) {
+fn empty(top: &File, folder: &File, depth: usize, go_on: GoOn<'_>) -> Result<()> {
+    let unlink = |name: &Path| go_on().map(|()| unlinkat(folder, name, UnlinkatFlags::NoRemoveDir));
+    for_each_name(folder, &mut |name| match unlink(name)? {
         Err(Errno::EISDIR) if depth == DEPTH_MAX => Ok(renameat(
             folder,
             name,
@@ -293,7 +305,7 @@ fn empty(top: &File, folder: &File, depth: usize) -> Result<()> {
             format!("{:x}", getrandom::u64().map_err(|_| Errno::EIO)?).as_str(),
         )?),
         Err(Errno::EISDIR) => {
-            empty(top, &sys::open_dir_at(folder.as_fd(), name)?.into(), depth + 1)?;
+            empty(top, &sys::open_dir_at(folder.as_fd(), name)?.into(), depth + 1, go_on)?;
             Ok(unlinkat(folder, name, UnlinkatFlags::RemoveDir)?)
         }
         removed => Ok(removed?),

@@ -374,7 +374,7 @@ impl Step {
 
     /// Call this when the step's process has ended in any way. It syncs nothing.
     pub fn end(&self) -> std::io::Result<()> {
-        self.record.end()
+        self.record.end(std::time::SystemTime::now())
     }
 
     /// Call this when the step has exited with 0 without being asked to stop. It syncs the step's result.

@@ -63,10 +63,11 @@ impl StepRecord {
         let Some(record) = self.read()? else { return Ok(()) };
         let is_of_this_run = record.run == self.run;
         // After a rollback, a release that does not know the record may have run the service on this data.
-        let is_in_use = |folder: &PathBuf| has_changed_after(folder, record.deadline).unwrap_or(true);
         let mut folders = Vec::from_iter(self.folders.iter().filter(|folder| folder.exists()));
-        if !is_of_this_run && folders.iter().copied().any(is_in_use) {
-            return self.forget();
+        for folder in &folders {
+            if !is_of_this_run && has_changed_after(folder, record.deadline)? {
+                return self.forget();
+            }
         }
         if record.empty_folders != self.hash_of_folders() {
             return Ok(());
@@ -74,6 +75,10 @@ impl StepRecord {
         // The folder with the record goes last.
         folders.sort_by_cached_key(|folder| has_record(folder));
         for folder in folders {
+            // An empty folder is not worth a copy.
+            if fs::remove_dir(folder).is_ok() {
+                continue;
+            }
             let aside = folder.with_added_extension(format!("unfinished-{}", unix_time().as_nanos()));
             fs::rename(folder, &aside)?;
             // Only within one run is it certain that nothing else has written there.
@@ -106,9 +111,10 @@ impl StepRecord {
     }
 
     /// Notes that the step has ended before its time limit, so that later writes are known not to be its own.
-    pub fn end(&self) -> io::Result<()> {
+    pub fn end(&self, at: SystemTime) -> io::Result<()> {
         let Some(record) = self.read()? else { return Ok(()) };
-        self.write(&Unfinished { deadline: (unix_time() + KILL_MARGIN).as_secs(), ..record })
+        let ended = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        self.write(&Unfinished { deadline: (ended + KILL_MARGIN).as_secs(), ..record })
     }
 
     /// Syncs all that a successful step has written, and only then counts it as done.
@@ -190,14 +196,15 @@ fn unix_time() -> Duration {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Whether anything inside the folder was changed after that Unix time. No link is followed.
+/// Whether anything inside the folder was changed after that Unix time. No link is followed. It compares ctime,
+/// because a step can give its files any mtime, as when it unpacks an archive.
 fn has_changed_after(folder: &Path, unix_seconds: u64) -> io::Result<bool> {
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
             let metadata = entry.metadata()?;
-            if metadata.mtime() > unix_seconds.cast_signed() {
+            if metadata.ctime() > unix_seconds.cast_signed() {
                 return Ok(true);
             }
             folders.extend(metadata.is_dir().then(|| entry.path()));

@@ -44,7 +44,7 @@ pub fn run(args: &AsideArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     let (name, id) = (&args.service, Node::named(&args.node).find(&config::nodes(gateway)?)?.node_id.clone());
     let policy = resolve(&Default::default(), &release_profile(gateway, &id, name)?, "")?.policy;
     policy
-        .check_set_aside()
+        .check_data_command(args.delete.is_some())
         .map_err(|why| Failure::new(Exit::Usage, format!("cannot set the data of {name} aside: {why}")))?;
     let (action, effect) = match (&args.restore, &args.delete) {
         (Some(copy), _) => (DataAction::Restore(copy.clone()), format!("restart with its copy {copy}")),
