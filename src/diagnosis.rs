@@ -2,6 +2,7 @@
 //! Each request runs on a thread and runtime of its own, so a hung disk or resolver blocks neither the actors nor the API.
 //! Nothing here reads a command line, an environment or a service's file, or reports a name inside a service's folder.
 
+mod boot;
 mod disks;
 mod dns;
 mod doctor;
@@ -153,7 +154,8 @@ impl Sources {
                 let (network, tasks) = tokio::join!(doctor::check(self, node), tasks::check(self, node));
                 let now = unix_seconds(orama_runtime::system_time());
                 let age = self.source_date.map(|date| doctor::release(&node.version, date, now));
-                found.checks = first([Vec::from_iter(age), network, tasks].concat(), "checks", notes);
+                let boot = if self.visibility == Visibility::Guest { Vec::new() } else { boot::check(node) };
+                found.checks = first([Vec::from_iter(age), network, tasks, boot].concat(), "checks", notes);
             }
             Topic::Kernel => found.kernel = kernel::read(notes)?,
             Topic::Processes => {

@@ -4,10 +4,12 @@
 
 mod alarms;
 mod decided;
+mod direct_stop;
 mod intentions;
 mod machines;
 mod profiles;
 mod secrets;
+mod timeline;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -46,6 +48,8 @@ struct Inner {
     alarms: Mutex<alarms::Standing>,
     decided: decided::Decided,
     intentions: intentions::Intentions,
+    timeline: timeline::Timeline,
+    direct_stop: direct_stop::DirectStop,
     machines: watch::Sender<Machines>,
     profiles: watch::Sender<Profiles>,
     services: Mutex<BTreeMap<String, ServiceStatus>>,
@@ -150,6 +154,8 @@ impl Default for Facts {
             alarms: Mutex::default(),
             decided: decided::Decided::default(),
             intentions: intentions::Intentions::default(),
+            timeline: timeline::Timeline::default(),
+            direct_stop: direct_stop::DirectStop::default(),
             machines: watch::Sender::default(),
             profiles: watch::Sender::default(),
             services: Mutex::default(),
@@ -188,6 +194,7 @@ impl Facts {
 
     /// Written by the boot actor.
     pub(crate) fn set_phase(&self, phase: Phase, reason: &str) {
+        self.0.timeline.note(phase.name());
         self.0.node.send_modify(|node| {
             node.phase = phase;
             reason.clone_into(&mut node.reason);
@@ -196,6 +203,7 @@ impl Facts {
 
     /// Written by whoever brings up the uplink; the agent's composition.
     pub fn set_network_up(&self) {
+        self.0.timeline.note("network up");
         self.0.node.send_if_modified(|node| !std::mem::replace(&mut node.network_up, true));
     }
 
@@ -241,6 +249,9 @@ impl Facts {
 
     /// Written by the unlock actor: once the volume is verified and loaded, and when it is closed.
     pub fn set_volume_ready(&self, ready: bool) {
+        if ready {
+            self.0.timeline.note("volume open");
+        }
         self.follow_volume(ready);
         self.0.node.send_modify(|node| node.volume_ready = ready);
     }
@@ -318,6 +329,7 @@ impl Facts {
 
     /// Written by each service's actor, and by the services actor for refused ones.
     pub(crate) fn set_service(&self, name: &str, status: ServiceStatus) {
+        self.0.timeline.note_service(name, &status);
         let mut services = lock(&self.0.services);
         let voters = services.remove(name).map(|before| before.voters).unwrap_or_default();
         services.insert(name.to_owned(), ServiceStatus { voters, ..status });

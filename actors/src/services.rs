@@ -25,6 +25,7 @@ mod stop;
 
 pub use aside::follow_data_commands;
 use order::Node;
+pub(crate) use stop::stop_all;
 
 /// The one service that runs before the volume is open: other nodes wait for the shares that it keeps, which are in the
 /// header and not on the volume.
@@ -179,7 +180,16 @@ pub fn supervise_services(
         });
         (name, link)
     });
-    Arc::new(links.collect())
+    let links: ServiceLinks = Arc::new(links.collect());
+    stop::offer_direct_stop(roster, &links, &of_service.facts);
+    links
+}
+
+impl Roster {
+    fn order(&self) -> Vec<Node> {
+        let node = |plan: &Arc<ServicePlan>| Node { name: plan.name.clone(), after: plan.after.clone() };
+        self.plans.iter().map(node).collect()
+    }
 }
 
 impl ServicesActor {
@@ -188,14 +198,9 @@ impl ServicesActor {
         Self { to: to.into(), roster, launch, links, starting: None, starts: Rc::default() }
     }
 
-    fn order(&self) -> Vec<Node> {
-        let node = |plan: &Arc<ServicePlan>| Node { name: plan.name.clone(), after: plan.after.clone() };
-        self.roster.plans.iter().map(node).collect()
-    }
-
     /// Tells every service whose turn has come, and the boot actor when all had their chance.
     fn advance(&mut self, context: &mut Context<Self>) {
-        let mut order = self.order();
+        let mut order = self.roster.order();
         order.retain(|node| self.to.facts.runs_here(&node.name));
         let Some(Starting { told, heard }) = &mut self.starting else { return };
         let services = self.to.facts.services();
@@ -203,7 +208,10 @@ impl ServicesActor {
             .iter()
             .map(|node| {
                 let state = services.get(&node.name).map_or(ServiceState::Waiting, |status| status.state);
-                (node.name.clone(), heard.contains(&node.name) && state.is_settled())
+                // A job is `Starting` while it runs again after a failure, and nothing waits for its result.
+                let is_retried_job = state == ServiceState::Starting
+                    && self.to.facts.policy(&node.name).is_some_and(|policy| policy.job().is_some());
+                (node.name.clone(), heard.contains(&node.name) && (state.is_settled() || is_retried_job))
             })
             .collect();
         // Whether it joins others or begins, a new node hears with its first list of peers.
@@ -358,9 +366,11 @@ impl Handler<StopAll> for ServicesActor {
         self.starting = None;
         // Ignored while the node goes down.
         let _ = self.to.boot.tell(BootEvent(Event::ServicesStopped { why: message.why.clone() }));
-        let (order, links) = (self.order(), Arc::clone(&self.links));
+        let (roster, links, facts) =
+            (Arc::clone(&self.roster), Arc::clone(&self.links), self.to.facts.clone());
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
-        let stop = async move { stop::all(order, &links, &message.why, || starts.get() != before).await };
+        let stop =
+            async move { stop_all(&roster, &links, &facts, &message.why, || starts.get() != before).await };
         let going_down = self.to.facts.going_down();
         Box::pin(stop.into_actor(self).map(|(), _, _| drop(going_down)))
     }

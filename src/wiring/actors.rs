@@ -75,7 +75,7 @@ impl Actors {
         if let Ok(Ok(())) = self.registry.boot.ask(ShutDown { exit: Exit::Reboot, why: why.into() }).await {
             return;
         }
-        close::stop_services(&self.registry.services, "stopped for a reboot").await;
+        close::stop_services(&self.registry.services, &self.registry.facts, "stopped for a reboot").await;
         close::close_volume(&self.registry.unlock).await;
         self.power.reboot(why);
     }

@@ -2,14 +2,16 @@
 
 use super::CLOSE_DOWN_TIMEOUT;
 use crate::describe;
+use crate::facts::Facts;
 use crate::services::{ServicesActor, StopAll};
 use crate::supervise::{Link, unless_gone};
 use crate::unlock::{Close, UnlockActor};
 
 /// Waits until every service has stopped. The only time limit is each service's own grace.
-pub async fn stop_services(services: &Link<ServicesActor>, why: &str) {
+pub async fn stop_services(services: &Link<ServicesActor>, facts: &Facts, why: &str) {
     if let Err(error) = unless_gone(|| services.ask(StopAll { why: why.into() })).await {
-        tracing::error!("cannot stop the services: {error}");
+        tracing::error!("stopping the services without their supervisor: {error}");
+        facts.stop_services_directly(why).await;
     }
 }
 

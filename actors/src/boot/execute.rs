@@ -127,7 +127,7 @@ impl BootActor {
                 // So that the holders of the key give it back at once. Without them it takes longer; no more.
                 let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, links.custody.ask(AnnounceReboot)).await;
             }
-            let stopped = stop_services(&links.services, &why);
+            let stopped = stop_services(&links.services, &links.facts, &why);
             if !leaves {
                 stopped.await;
             } else if let (false, ()) = join(withdraw_shares(links.clone()), stopped).await {

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
+use crate::run::Run;
 
 const SHORT_GRACE: Duration = Duration::from_millis(40);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -82,7 +83,7 @@ impl Child for Arc<Process> {
     }
 }
 
-/// Services are named by their index.
+/// Services are named by their index, after `job-` for one that has a profile.
 struct Graph {
     specs: Mutex<Vec<Spec>>,
     latest: Mutex<BTreeMap<usize, Arc<Process>>>,
@@ -90,7 +91,7 @@ struct Graph {
 
 impl Launcher for Graph {
     fn spawn(&self, service: &str, _: OwnedFd, _: OwnedFd) -> Result<Box<dyn Child>, LaunchFailure> {
-        let index = service.parse::<usize>().unwrap();
+        let index = service.trim_start_matches("job-").parse::<usize>().unwrap();
         let (spec, mut latest) = (lock(&self.specs)[index].clone(), lock(&self.latest));
         let runs = |other: &usize| latest.get(other).is_some_and(|process| process.is_alive());
         assert!(!runs(&index), "{service} would run twice");
@@ -233,4 +234,66 @@ async fn the_database_is_stopped_although_its_application_cannot_be_killed() {
     house.stop_all().await;
     let services = house.registry.facts.services();
     assert_eq!([services["0"].state, services["1"].state], [ServiceState::Stopped, ServiceState::Stopping]);
+}
+
+#[actix::test]
+async fn services_whose_actors_have_given_up_are_stopped_in_order_with_their_grace() {
+    let graph = Graph {
+        specs: database_and_application(false, Stops::WhenKilled).to_vec().into(),
+        latest: Mutex::default(),
+    };
+    let (facts, mut roster) = (Registry::default().facts, Roster { plans: Vec::new(), refused: Vec::new() });
+    for (name, after) in [("0", &[][..]), ("1", &["0"])] {
+        let [stdout, stderr] = [(); 2].map(|()| std::io::pipe().unwrap().1.into());
+        facts.set_run(name, Some(Run::new(graph.spawn(name, stdout, stderr).unwrap(), None, Arc::default())));
+        roster.plans.push(Arc::new(plan(name, after)));
+    }
+    let gone = roster.plans.iter().map(|plan| (plan.name.clone(), crate::supervise::Link::default()));
+    crate::services::stop_all(&roster, &Arc::new(gone.collect()), &facts, "a reboot", || false).await;
+
+    let [database, application] = [0, 1].map(|index| Arc::clone(&lock(&graph.latest)[&index]));
+    let killed = lock(&application.killed).unwrap();
+    assert!(killed >= lock(&application.signalled).unwrap() + roster.plans[1].rules.stop_grace);
+    assert!(lock(&database.signalled).unwrap() >= killed && lock(&database.killed).is_none());
+    assert!(facts.run("0").is_none() && facts.run("1").is_none());
+}
+
+#[actix::test]
+async fn a_job_that_runs_again_after_a_failure_holds_up_no_service_and_reports_its_results() {
+    let text = "version = 1\nname = 'job-0'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'\n\
+                restart = { initial_ms = 10 }\njob = { timeout_seconds = 3600 }";
+    let policy =
+        Arc::new(orama_policy::Policy::parse("job-0.toml", text, &orama_policy::Sets::none()).unwrap());
+    let specs = vec![Spec { after: vec![], stops: Stops::AtOnce, is_broken: false }; 2];
+    let graph = Arc::new(Graph { specs: specs.into(), latest: Mutex::default() });
+    let plans = vec![ServicePlan::from_policy(&policy), plan("1", &["job-0"])];
+    let house = house_with(BootPhase::Running, true, plans, graph.clone(), Arc::default());
+    let facts = &house.registry.facts;
+    let release =
+        serde_json::json!({ "service": "job-0", "text": text, "sets": {}, "signers": [], "threshold": 0 });
+    let active = crate::facts::Active { policy, revision: None, credentials: Default::default() };
+    facts.add_profile(Arc::new(serde_json::from_value(release).unwrap()), active);
+    house.start().await;
+    house.running("job-0").await;
+    house.running("1").await;
+    house.registry.services.ask(StopService { name: "1".into() }).await.unwrap().unwrap();
+
+    lock(&graph.latest)[&0].exit();
+    let retried = house.wait("job-0", |status| status.state == ServiceState::Starting).await;
+    assert!(!retried.healthy && retried.message.starts_with("last run failed"), "{retried:?}");
+    assert!(facts.alarms().iter().any(|alarm| alarm.name == "job-job-0"));
+    house.start().await;
+    house.running("1").await;
+}
+
+#[actix::test]
+async fn a_shutdown_stops_the_services_although_the_services_actor_has_given_up() {
+    let (house, graph) = start(&database_and_application(false, Stops::AtOnce), HOUR).await;
+    reaches(&house, 1, &[ServiceState::Running]).await;
+    let (gone, facts) = (crate::supervise::Link::default(), &house.registry.facts);
+    crate::boot::close::stop_services(&gone, facts, "a reboot").await;
+    for (index, process) in lock(&graph.latest).iter() {
+        assert!(lock(&process.signalled).is_some());
+        assert_eq!(facts.services()[&index.to_string()].state, ServiceState::Stopped);
+    }
 }

@@ -1,28 +1,46 @@
-//! Stops all services, each as soon as those that start after it have stopped.
+//! Stops all services, each as soon as those that start after it have stopped. A service whose actor has given
+//! up is stopped too, so that it can flush and the volume can be closed.
+
+use std::sync::Arc;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::ServiceLinks;
 use super::order::{self, Node};
-use crate::service::StopInTime;
+use super::{Roster, ServiceLinks};
+use crate::facts::Facts;
+use crate::run::{collect_leftover, wait_for_exit};
+use crate::service::{ServicePlan, StopInTime};
 use crate::supervise::unless_gone;
 
+/// Lets the shutdown stop these services even if the services actor has given up.
+pub(super) fn offer_direct_stop(roster: &Roster, links: &ServiceLinks, facts: &Facts) {
+    let all = Arc::new((Roster { plans: roster.plans.clone(), refused: Vec::new() }, Arc::clone(links)));
+    facts.set_direct_stop(Box::new(move |facts, why| {
+        let all = Arc::clone(&all);
+        Box::pin(async move { stop_all(&all.0, &all.1, &facts, &why, || false).await })
+    }));
+}
+
 /// Stops no further service once `is_cancelled` holds.
-pub(super) async fn all(
-    mut left: Vec<Node>,
+pub(crate) async fn stop_all(
+    roster: &Roster,
     links: &ServiceLinks,
+    facts: &Facts,
     why: &str,
     is_cancelled: impl Fn() -> bool,
 ) {
     let stop = async |name: String| {
         if let Some(link) = links.get(&name)
             && let Err(error) = unless_gone(|| link.ask(StopInTime { why: why.into() })).await
+            && let Some(plan) = roster.plans.iter().find(|plan| plan.name == name)
         {
-            tracing::error!(service = %name, "cannot stop the service: {error}");
+            tracing::error!(service = %name, "stopping the service without its supervisor: {error}");
+            stop_unsupervised(plan, facts).await;
         }
         name
     };
+    let mut left: Vec<Node> = roster.order();
     let (mut asked, mut stopping) = (Vec::new(), FuturesUnordered::new());
     while !is_cancelled() {
         for name in order::stop_groups(&left).into_iter().next().unwrap_or_default() {
@@ -34,4 +52,15 @@ pub(super) async fn all(
         let Some(stopped) = stopping.next().await else { return };
         left.retain(|node| node.name != stopped);
     }
+}
+
+async fn stop_unsupervised(shipped: &ServicePlan, facts: &Facts) {
+    let Some(run) = facts.run(&shipped.name) else { return };
+    let revised = facts.policy(&shipped.name).map(|policy| ServicePlan::from_policy(&policy));
+    let plan = revised.as_ref().unwrap_or(shipped);
+    if run.child.signal(plan.stop_signal).is_ok() {
+        let _late = tokio::time::timeout(plan.rules.stop_grace, wait_for_exit(&*run.child)).await;
+    }
+    collect_leftover(&run).await;
+    facts.set_run(&plan.name, None);
 }

@@ -56,6 +56,9 @@ fn the_node_is_diagnosed(owned: &OwnedCluster) {
     for target in ["agent/api", "agent/seccomp-watcher", "vault-guardian/presence"] {
         has(&doctor["checks"], &[("target", target), ("result", "ok")]);
     }
+    for target in ["agent started", "network up", "volume open", "vault-guardian ready"] {
+        has(&doctor["checks"], &[("name", "boot"), ("target", target)]);
+    }
     let inspect = |what| owned.orama::<Value>(&["node", "inspect", what, NODE]).or_fail()[what].clone();
     has(&inspect("processes"), &[("service", "agent")]);
     has(&inspect("processes"), &[("service", "vault-guardian")]);

@@ -1,0 +1,26 @@
+//! Keeps a way to stop all services that outlives the services actor. The shutdown uses it if that actor has given up.
+
+use std::sync::OnceLock;
+
+use futures_util::future::LocalBoxFuture;
+
+use super::Facts;
+
+/// Takes the reason for the stop.
+type StopAll = dyn Fn(Facts, String) -> LocalBoxFuture<'static, ()> + Send + Sync;
+
+#[derive(Default)]
+pub(super) struct DirectStop(OnceLock<Box<StopAll>>);
+
+impl Facts {
+    /// Called once, when the actors of the single services are started.
+    pub(crate) fn set_direct_stop(&self, stop: Box<StopAll>) {
+        self.0.direct_stop.0.get_or_init(|| stop);
+    }
+
+    pub(crate) async fn stop_services_directly(&self, why: &str) {
+        if let Some(stop) = self.0.direct_stop.0.get() {
+            stop(self.clone(), why.to_owned()).await;
+        }
+    }
+}
