@@ -69,7 +69,7 @@ pub struct RestoreArgs {
     /// Replace a damaged registry although it lists nodes. The owner signs this.
     #[arg(long, conflicts_with = "into")]
     replace: bool,
-    /// The backup is of another cluster: add its alarm targets and stopped releases, and keep this cluster's nodes and keys.
+    /// The backup is of another cluster: add its credentials, alarm targets and stopped releases, and keep this cluster's nodes and keys.
     #[arg(long, conflicts_with_all = ["into", "replace"])]
     new_cluster: bool,
     #[command(flatten)]
@@ -213,6 +213,9 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
             let mut how = String::new();
             if args.replace || args.new_cluster {
                 let text = files[DUMP_FILE].as_bytes();
+                if args.new_cluster {
+                    credentials::take_over(text, &gateway, &wallet, output)?;
+                }
                 how = format!(" ({})", restore::registry(&gateway, &wallet, text, args.new_cluster, output)?);
             } else if !fill_registry(&gateway, &dump)? {
                 how = " (by the run that was interrupted)".into();

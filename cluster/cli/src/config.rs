@@ -296,9 +296,7 @@ pub fn draft(state: &ClusterStatements, after: &Document) -> Result<OwnerStateme
     let draft = after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;
     let is_large =
         |it: &OwnerStatement| it.secret.as_ref().is_some_and(|it| it.expose().len() > OLD_LIMIT_BYTES);
-    let is_final = state.silent.is_empty()
-        && state.nodes.values().all(|node| node.release.as_ref().is_some_and(|it| !it.can_roll_back));
-    if is_large(&draft) && !is_final && !state.latest(Document::KIND).is_some_and(is_large) {
+    if is_large(&draft) && may_roll_back(state) && !state.latest(Document::KIND).is_some_and(is_large) {
         return Err(Failure::new(
             Exit::Failed,
             "cannot store over 4 KiB of secrets while a node may roll back",
@@ -306,6 +304,12 @@ pub fn draft(state: &ClusterStatements, after: &Document) -> Result<OwnerStateme
         .next("start all nodes, and run `orama release finalize` first"));
     }
     Ok(draft)
+}
+
+/// Whether any node may return to an earlier release, or has not said so.
+fn may_roll_back(state: &ClusterStatements) -> bool {
+    !state.silent.is_empty()
+        || state.nodes.values().any(|node| node.release.as_ref().is_none_or(|it| it.can_roll_back))
 }
 
 impl Proposal {
@@ -323,7 +327,8 @@ impl Proposal {
         Self::exact(gateway, state, after.with_members(members), output)
     }
 
-    fn exact(
+    /// Creates a proposal that keeps the labels' members as they are in `after`.
+    pub fn exact(
         gateway: Gateway,
         state: ClusterStatements,
         after: Document,
@@ -334,6 +339,7 @@ impl Proposal {
         let (changes, new) = (before.changes(&after), after.lenient().0);
         warnings::doubtful_values(&new, output);
         warnings::unknown_names(&new, &state, output);
+        warnings::first_credential([&before, &after], &state, output);
         let review = Review::new(&gateway, &state, [&before, &after], changes.is_empty(), output)?;
         Ok(Self { gateway, state, changes, review, draft })
     }

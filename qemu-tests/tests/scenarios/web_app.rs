@@ -149,10 +149,13 @@ fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) 
 }
 
 fn a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned: &mut OwnedCluster) {
-    let [file, disk] = ["all.tar", "customized.img"].map(|name| kit::path(owned.fleet.folder(), name));
+    let [file, disk, registry, value] = ["all.tar", "customized.img", "registry.backup", "second"]
+        .map(|name| kit::path(owned.fleet.folder(), name));
     owned.wait_healthy(2);
     owned.with_wallet(&["backup", "init"]).or_fail();
     owned.orama::<Value>(&["backup", "create", "--output", &file]).or_fail();
+    owned.with_wallet(&["service", "credential", "later", "key", "--file", &value, "--yes"]).or_fail();
+    owned.with_wallet(&["cluster", "backup", "--output", &registry]).or_fail();
     let status: Value = owned.run(&["backup", "status"], &[0, 1]).or_fail();
     owned.fleet.power_cut().or_fail();
     fs::remove_dir_all(owned.fleet.folder().join("orama")).or_fail();
@@ -171,4 +174,10 @@ fn a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned: &mut OwnedCl
         )
         .or_fail();
     answers_with(owned, SECOND_TOKEN, "kept");
+
+    // Only the backup of the registry has this credential.
+    let has_later = || owned.printed(&["config", "get"]).contains("[credentials.later]");
+    assert!(!has_later());
+    owned.with_wallet(&["cluster", "restore", &registry, "--new-cluster", "--yes"]).or_fail();
+    assert!(has_later());
 }

@@ -31,7 +31,7 @@ use crate::{statement, suggest, text};
 
 pub const REPLACES_REGISTRY: &str =
     "the gateway will not know nodes that joined after this backup, and keys withdrawn after it work again";
-pub const TAKES_OVER: &str = "the alarm targets and stopped releases of the backup are added";
+pub const TAKES_OVER: &str = "the credentials, alarm targets and stopped releases of the backup are added";
 const ON_HOLD: &str = "on hold until the nodes agree with it";
 const DOING: &str = "cannot restore";
 /// For the switch of an earlier restore.

@@ -68,20 +68,17 @@ pub fn revert(
 ) -> Result<Proposal, Failure> {
     let (state, scope) = (statement::state_with_secrets(&gateway)?, part.scope(&gateway)?);
     let (earlier, current) = (find_or_none(&gateway, number, &state)?, base(&state, &scope)?);
-    let after =
-        Document::parse_part(&earlier.part(&scope).to_string(), &current, &scope).map_err(|error| {
-            let next = match error {
-                SettingsError::NoSecret(_) => {
-                    "save it with `orama config get --revision NUMBER`, fill in the secrets, and apply it"
-                }
-                _ => "save it with `orama config get --revision NUMBER`, correct it, and apply it",
-            };
-            Failure::new(
-                Exit::Failed,
-                format!("cannot revert: {}", text::printable(&error.to_string(), 1000)),
-            )
+    let file = earlier.without_credentials().part(&scope).to_string();
+    let after = Document::parse_part(&file, &current, &scope).map_err(|error| {
+        let next = match error {
+            SettingsError::NoSecret(_) => {
+                "save it with `orama config get --revision NUMBER`, fill in the secrets, and apply it"
+            }
+            _ => "save it with `orama config get --revision NUMBER`, correct it, and apply it",
+        };
+        Failure::new(Exit::Failed, format!("cannot revert: {}", text::printable(&error.to_string(), 1000)))
             .next(next)
-        })?;
+    })?;
     let proposal = Proposal::new(gateway, state, after, output)?;
     if proposal.changes.iter().any(|change| {
         ["backup.endpoint", "backup.bucket"].contains(&change.key.as_str()) && change.to.is_some()

@@ -273,7 +273,10 @@ fn failure(id: &str, name: &str, in_use: &ProfileInUse) -> Failure {
     let status = suggest::command(&["service", "status", name]);
     let revert = suggest::command(&["config", "revert"]);
     Failure::new(Exit::Failed, printable(&format!("cannot roll out {name}: {id} {state}: {why}"), 1000)).next(
-        format!("see `{status}`; correct the profile and apply it again, or withdraw it with `{revert}`"),
+        format!(
+            "see `{status}`; correct the profile and apply it again, or withdraw it with `{revert}`; \
+             if you changed a credential, set a working value instead"
+        ),
     )
 }
 

@@ -35,5 +35,6 @@ pub fn run(args: &CredentialArgs, connection: &Connection, output: &Output) -> R
     let value = value.as_deref().map(String::as_str);
     let after =
         config::signed(&state)?.with_credential(&args.service, &args.name, value).map_err(super::invalid)?;
-    Proposal::new(gateway, state, after, output)?.apply(&args.change, &OnceCell::new(), output)
+    // Anyone who may label nodes could otherwise have the new value sent to a worker of their choice.
+    Proposal::exact(gateway, state, after, output)?.apply(&args.change, &OnceCell::new(), output)
 }

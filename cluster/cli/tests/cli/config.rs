@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
+use orama_config::settings::Document;
 use orama_config::statement::Authority;
 use orama_protocol::signing::SIGNING_PATH;
 use orama_protocol::statement::{OwnerStatement, SETTINGS_HISTORY_PATH};
@@ -106,6 +107,36 @@ fn what_get_prints_can_be_edited_and_applied_without_showing_a_secret() {
     assert!(!last.text().contains("hunter") && last.secret.unwrap().expose().contains("hunter2"));
     let ran = apply(&orama, &gateway, &BACKUP.replace("hunter2", "hunter3"), "--dry-run");
     assert!(ran.out.contains("~ backup.secret_access_key: a new secret"), "{ran:?}");
+}
+
+#[test]
+fn a_credential_comes_from_stdin_moves_no_label_and_outlives_a_revert() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({ "node-10.0.0.3": "it is off" })));
+    // The owner has signed the label with another member than the gateway reports for it now.
+    let text = "label.eu.services.app.run = true";
+    let members = [("eu".to_owned(), vec!["node-10.0.0.9".to_owned()])].into();
+    let document = Document::parse(text, &Document::default()).unwrap().with_members(members);
+    let mut signed = document.draft("id", 1, &[0; 32]).unwrap();
+    signed.signatures = vec![SecretKey::from_bytes(&[0x11; 32]).unwrap().sign(&signed.text()).to_string()];
+    let address = format!("{}/v1/cluster/statement", gateway.url());
+    ureq::post(address).send(serde_json::to_string(&signed).unwrap()).unwrap();
+
+    let url = gateway.url();
+    let run = |words: &str, stdin: &str| {
+        let access = ["--gateway", &url, "--api-key-file", "api.key"];
+        let flags = ["--yes", "--no-wait", "--rw", fake_rw()];
+        let ran = orama.run(&Vec::from_iter(access.into_iter().chain(words.split(' ')).chain(flags)), stdin);
+        assert!(!format!("{ran:?}").contains("hunter"), "{ran:?}");
+        (Document::of(&submitted(&gateway).pop().unwrap()).unwrap(), ran)
+    };
+    let (first, ran) = run("service credential app token --file -", "hunter2\n");
+    assert_eq!(first.credentials()["app"].as_ref().unwrap().get("token"), Some("hunter2"), "{ran:?}");
+    assert_eq!(Vec::from_iter(&first.lenient().0.members["eu"]), ["node-10.0.0.9"]);
+    assert!(ran.err.contains("may still roll back"), "{ran:?}");
+
+    let (second, _) = run("service credential db key --file -", "hunter3");
+    let (reverted, ran) = run("config revert 2", "");
+    assert_eq!((reverted.credentials().len(), reverted.credentials()), (2, second.credentials()), "{ran:?}");
 }
 
 #[test]

@@ -161,6 +161,7 @@ fn the_refusals_of_all_nodes_become_one_patch_that_is_then_enforced() {
 
     let ran = change(&orama, &gateway, "service apply cache.toml --approve", 0);
     assert!(ran.err.contains("+ system calls: listen") && !ran.err.contains("/opt/cache"), "{ran:?}");
+    assert!(ran.err.contains("    +[[seccomp.allow]]"), "the text's diff is shown: {ran:?}");
     assert!(ran.err.contains("node-10.0.0.2: cache runs in enforce mode, revision "), "{ran:?}");
     orama.file("again.toml", &read(&orama, &gateway, "service profile cache").out);
     assert!(change(&orama, &gateway, "service apply again.toml", 0).out.starts_with("nothing changes"));

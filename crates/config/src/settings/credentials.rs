@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::Redacted;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
-use toml::Value;
+use toml::{Table, Value};
 
 pub(super) const TABLE: &str = "credentials";
 
@@ -43,6 +43,28 @@ impl PartialEq for Values {
         self.0.keys().eq(other.0.keys())
             && self.0.values().zip(other.0.values()).map(is_equal).all(bool::from)
     }
+}
+
+/// Adds the `current` credentials that an operator's `file` does not name, as their values may exist nowhere else.
+/// An empty table removes them all, and is left out, since release 0.4 refuses settings that have it.
+pub(super) fn merge(current: &Table, mut file: Table) -> Table {
+    let kept = current.get(TABLE).and_then(Value::as_table).cloned().unwrap_or_default();
+    let mut services = match file.remove(TABLE) {
+        Some(Value::Table(services)) if services.is_empty() => return file,
+        Some(Value::Table(services)) => services,
+        None => Table::new(),
+        Some(malformed) => return file.into_iter().chain([(TABLE.into(), malformed)]).collect(),
+    };
+    for (service, names) in kept {
+        if let (Value::Table(old), Value::Table(new)) =
+            (names, services.entry(service).or_insert(Table::new().into()))
+        {
+            *new = old.into_iter().chain(std::mem::take(new)).collect();
+        }
+    }
+    services.retain(|_, names| names.as_table().is_none_or(|names| !names.is_empty()));
+    file.extend((!services.is_empty()).then(|| (TABLE.into(), services.into())));
+    file
 }
 
 /// Checks the form of the table. The error quotes nothing, as a secret may stand in the wrong place.
@@ -102,5 +124,19 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn a_file_removes_credentials_only_with_an_empty_table() {
+        let stored = Document::parse(SETTINGS, &Document::default()).unwrap();
+        let names_after = |file: &str| {
+            let all = Document::parse(file, &stored).unwrap().credentials();
+            let of = |service: &str| all[service].iter().flat_map(|it| it.iter()).count();
+            Vec::from_iter(all.keys().map(|service| format!("{service}:{}", of(service)))).join(" ")
+        };
+        assert_eq!(names_after("credentials.app.token = '<secret>'"), "app:1 db:1");
+        assert_eq!(names_after("credentials.app.other = 'new'"), "app:2 db:1");
+        assert_eq!(names_after("[credentials.app]\n[credentials.web]"), "app:1 db:1");
+        assert_eq!(Document::parse("[credentials]", &stored).unwrap().to_string(), "");
     }
 }

@@ -109,10 +109,7 @@ impl Document {
             )));
         }
         let Some((group, name)) = scope.path() else {
-            // The values may exist nowhere else, so a file without that table keeps them.
-            let kept =
-                current.public.get(credentials::TABLE).map(|it| (credentials::TABLE.into(), it.clone()));
-            return Self::validate(kept.into_iter().chain(file).collect(), current);
+            return Self::validate(credentials::merge(&current.public, file), current);
         };
         let mut public = current.public.clone();
         let mut parts = public.remove(group).and_then(|parts| parts.as_table().cloned()).unwrap_or_default();
@@ -173,6 +170,14 @@ impl Document {
         services.extend((!names.is_empty()).then(|| (service.into(), names.into())));
         changed.public.extend((!services.is_empty()).then(|| (credentials::TABLE.into(), services.into())));
         Self::validate(changed.public.clone(), &changed)
+    }
+
+    /// Returns these settings without `[credentials]`, so that applying them leaves the current ones as they are.
+    #[must_use]
+    pub fn without_credentials(mut self) -> Self {
+        self.public.remove(credentials::TABLE);
+        self.secrets.retain(|key, _| !key.starts_with(credentials::TABLE));
+        self
     }
 
     /// The credentials by service. A service has `None` if the settings came without their secrets.
