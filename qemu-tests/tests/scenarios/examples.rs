@@ -61,6 +61,13 @@ fn live_on_a_node(run: &str, names: &[&str]) {
     }
     has_data(owned, "a reload");
 
+    if names.contains(&"notes") {
+        // The application could not start again if it ran code from its data.
+        let data = owned.fleet.machine(0).inside().data("notes");
+        for planted in ["gunicorn.conf.py", "flask.py"] {
+            std::fs::write(data.join(planted), "raise SystemExit(1)").or_fail();
+        }
+    }
     owned.orama::<Value>(&["node", "command", "reboot", NODE, "--force", "--yes"]).or_fail();
     owned.fleet.machine(0).wait_for("orama: rebooting", Duration::from_secs(300)).or_fail();
     unlock(owned, 0, NODE);

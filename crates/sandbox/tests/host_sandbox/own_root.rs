@@ -13,6 +13,8 @@ fn the_escape_tests_pass() {
     crate::without_the_filter_the_other_walls_still_stand();
     crate::foreign_architectures_are_killed_in_every_mode();
     crate::kill_all_reaches_what_has_daemonized();
+    crate::starting::abstract_sockets_of_the_machine_are_out_of_reach_where_the_kernel_can();
+    crate::starting::ports_outside_the_lists_are_refused_where_the_kernel_can();
 
     let mut rig = Rig::new();
     rig.seccomp = REFUSE.to_owned();

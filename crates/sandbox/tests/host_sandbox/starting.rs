@@ -89,7 +89,7 @@ fn abi(rig: &mut Rig) -> u32 {
 }
 
 #[test]
-fn ports_outside_the_lists_are_refused_where_the_kernel_can() {
+pub fn ports_outside_the_lists_are_refused_where_the_kernel_can() {
     let mut rig = Rig::new();
     if abi(&mut rig) < 4 {
         orama_testing::not_checked("tcp_bind and tcp_connect: they need Landlock of Linux 6.7");
@@ -112,7 +112,7 @@ fn ports_outside_the_lists_are_refused_where_the_kernel_can() {
 }
 
 #[test]
-fn abstract_sockets_of_the_machine_are_out_of_reach_where_the_kernel_can() {
+pub fn abstract_sockets_of_the_machine_are_out_of_reach_where_the_kernel_can() {
     let mut rig = Rig::new();
     let name = format!("orama-bait-{}", std::process::id());
     let address = SocketAddr::from_abstract_name(&name).expect("address");
