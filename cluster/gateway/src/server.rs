@@ -11,8 +11,10 @@ use std::sync::Arc;
 use actix_web::dev::{Server, ServerHandle};
 use actix_web::middleware::from_fn;
 use actix_web::{App, web};
+use futures_util::future::join_all;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_runtime::Tasks;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 
@@ -137,6 +139,22 @@ impl Running {
         outcome
     }
 
+    /// Takes the place of actix-web's own signal handling. That would also stop every other thread of the actix
+    /// system, and with it the visitors' connections, before they are drained.
+    fn stop_listeners_on_signal(&mut self) -> std::io::Result<()> {
+        let mut terminated = signal(SignalKind::terminate())?;
+        let mut interrupted = signal(SignalKind::interrupt())?;
+        let handles = Vec::from_iter(self.servers.iter().map(|(handle, _)| handle.clone()));
+        self.loops.push(orama_runtime::spawn("signals", async move {
+            let is_graceful = tokio::select! {
+                _ = terminated.recv() => true,
+                _ = interrupted.recv() => false,
+            };
+            join_all(handles.iter().map(|handle| handle.stop(is_graceful))).await;
+        }));
+        Ok(())
+    }
+
     fn add(&mut self, server: Server) {
         self.servers.push((server.handle(), orama_runtime::spawn("listener", server)));
     }
@@ -201,6 +219,12 @@ fn prepare(config: &Config, sql: Arc<dyn Sql>) -> Result<Option<PathBuf>, StartE
 /// Starts everything inside the current actix system. `inherited` is the public listening socket of socket
 /// activation, see [`listener::activated`]. A self-hosted gateway does not wait for the registry or the leader lease.
 pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Running, StartError> {
+    let mut running = open_listeners(config, inherited).await?;
+    running.stop_listeners_on_signal().map_err(StartError::Serve)?;
+    Ok(running)
+}
+
+async fn open_listeners(config: Config, inherited: Option<TcpListener>) -> Result<Running, StartError> {
     if inherited.is_some() && config.public.is_none() {
         return Err(StartError::NoPublic);
     }
@@ -274,7 +298,7 @@ pub async fn start(config: Config, inherited: Option<TcpListener>) -> Result<Run
             let wiring = site.wiring(retrying);
             serve_local(&wiring, watch::channel(Role::Leading).1, &mut running)?;
             site.prepare_to_lead(&registry);
-            running.add(site.serve(&wiring, socket, true)?);
+            running.add(site.serve(&wiring, socket)?);
             running.loops = site.run(&wiring);
         }
     }
@@ -299,7 +323,7 @@ fn serve_local(
     let (data, tasks) = (web::Data::from(Arc::clone(&local)), web::Data::new(running.tasks.clone()));
     let visitors = web::Data::from(running.visitors.clone());
     let connections = Connections::new(LOCAL_CONNECTIONS);
-    let terms = Terms { connections, tls: None, signals: true, blocking_threads: BLOCKING_THREADS };
+    let terms = Terms { connections, tls: None, signals: false, blocking_threads: BLOCKING_THREADS };
     let server = orama_http::serve(socket, terms, move || {
         App::new()
             .wrap(api::headers())

@@ -78,7 +78,7 @@ impl Operators {
             Ok(signed) => signed,
             Err(why) => return Ok(Err(format!("{why}; sign in again with `orama login`"))),
         };
-        if let Some(Err(why)) = origin.map(|origin| self.check_origin(&origin)).transpose()? {
+        if let Some(Err(why)) = origin.map(|origin| self.check_origin_in(registry, &origin)).transpose()? {
             return Ok(Err(why));
         }
         let address = wallet.to_string();
@@ -96,6 +96,10 @@ impl Operators {
     /// Whether `host[:port]` is an address of this cluster. The Host header cannot tell: whoever got a wallet to sign for
     /// their own site would send that site's name. Blocks.
     pub fn check_origin(&self, origin: &str) -> Result<Result<(), String>, SqlError> {
+        self.check_origin_in(&self.registry, origin)
+    }
+
+    fn check_origin_in(&self, registry: &Registry, origin: &str) -> Result<Result<(), String>, SqlError> {
         let url = Url::parse(&format!("https://{origin}")).ok();
         let is_certified = |name: ServerName<'_>| self.identity.certificates.is_for(&name);
         let is_own = match url.as_ref().and_then(Url::host) {
@@ -105,7 +109,7 @@ impl Operators {
             Some(Host::Ipv4(ip)) if ip.is_loopback() || is_certified(IpAddr::V4(ip).into()) => true,
             Some(Host::Ipv4(ip)) => {
                 // A worker's operator could serve a page of their own there, and keep the signature.
-                let (mut nodes, workers) = (self.registry.nodes()?, self.registry.workers()?);
+                let (mut nodes, workers) = (registry.nodes()?, registry.workers()?);
                 nodes.retain(|node| !workers.contains(&node.node_id));
                 nodes
                     .iter()

@@ -273,7 +273,7 @@ impl Roles {
         };
         let registry = Arc::new(super::seal(config, Registry::migrated(sql))?);
         let (site, wiring) = (self.site.clone(), self.site.wiring(registry));
-        let server = site.serve(&wiring, self.socket.try_clone().map_err(StartError::Serve)?, false)?;
+        let server = site.serve(&wiring, self.socket.try_clone().map_err(StartError::Serve)?)?;
         self.local.report_to(&wiring.fleet);
         let loops = actix_rt::Arbiter::new();
         loops.spawn_fn(move || drop(site.run(&wiring)));

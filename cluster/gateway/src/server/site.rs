@@ -125,17 +125,12 @@ impl Site {
     }
 
     /// Starts a leader's server.
-    pub fn serve(
-        &self,
-        wiring: &Arc<Wiring>,
-        socket: TcpListener,
-        signals: bool,
-    ) -> Result<Server, StartError> {
+    pub fn serve(&self, wiring: &Arc<Wiring>, socket: TcpListener) -> Result<Server, StartError> {
         let blocking_threads =
             self.fallback.as_ref().map_or(BLOCKING_THREADS, |_| BLOCKING_THREADS_WITH_STANDBY);
         let (connections, tls) = (self.connections.clone(), Some(self.tls.clone()));
         let (site, wiring) = (self.clone(), Arc::clone(wiring));
-        let terms = Terms { connections, tls, signals, blocking_threads };
+        let terms = Terms { connections, tls, signals: false, blocking_threads };
         orama_http::serve_diverting(socket, terms, Some(self.divert.clone()), move || {
             site.application(&wiring)
         })

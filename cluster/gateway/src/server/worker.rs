@@ -56,7 +56,7 @@ pub fn start(config: &Config, (public, local): (SocketAddr, SocketAddr)) -> Resu
             stop_roles: Default::default(),
         };
         let connections = Connections::new(LOCAL_CONNECTIONS);
-        let terms = Terms { connections, tls: None, signals: true, blocking_threads: 1 };
+        let terms = Terms { connections, tls: None, signals: false, blocking_threads: 1 };
         // Ready even without a control plane, which is not this node's fault. Health reports have no reader here.
         running.add(orama_http::serve(local, terms, move || {
             App::new()

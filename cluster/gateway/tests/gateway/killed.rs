@@ -27,7 +27,7 @@ enum Step {
 const STEPS: [Step; 6] =
     [Step::Waiting, Step::Offered, Step::Accepted, Step::Registered, Step::Working, Step::Provisioned];
 
-fn serve(gateway: &mut Gateway) -> Child {
+pub fn serve(gateway: &mut Gateway) -> Child {
     let config = gateway.folder.path().join("gateway.toml");
     let mut command = Command::new(env!("CARGO_BIN_EXE_orama-gateway"));
     let mut process = command.args(["serve", "--config"]).arg(config).stderr(Stdio::piped()).spawn().unwrap();

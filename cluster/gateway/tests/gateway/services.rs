@@ -106,6 +106,31 @@ async fn a_split_hello_arrives_unchanged_behind_the_proxy_header() {
 }
 
 #[actix_web::test]
+async fn a_visitor_is_served_after_sigterm_until_it_has_finished() {
+    use nix::sys::signal::{Signal, kill};
+    let mut gateway = Gateway::start().await;
+    gateway.stop().await;
+    let _agent = instance(&gateway, 2).await;
+    list(&gateway, json!({ "app": listing(&gateway, &[2]) }));
+    let mut program = orama_testing::Process(crate::killed::serve(&mut gateway));
+    let (_, mut stream) = visit(&gateway).await.unwrap();
+    stream.read_exact(&mut vec![0; hello(NAME).len()]).await.unwrap();
+
+    kill(nix::unistd::Pid::from_raw(program.0.id().cast_signed()), Signal::SIGTERM).unwrap();
+    let is_refused = || std::net::TcpStream::connect(gateway.public.unwrap()).is_err();
+    orama_testing::wait::until("a closed port", is_refused).await;
+    // Left to itself, actix-web would stop all threads 300 ms after its listener has ended.
+    for byte in 0..20 {
+        stream.write_u8(byte).await.unwrap();
+        assert_eq!(stream.read_u8().await.unwrap(), byte);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    drop(stream);
+    orama_testing::wait::until("the exit", || program.0.try_wait().unwrap().is_some()).await;
+    assert!(program.0.wait().unwrap().success());
+}
+
+#[actix_web::test]
 async fn it_goes_to_the_first_healthy_node_that_is_listed_and_to_no_other() {
     let gateway = Gateway::start().await;
     // 2 is off, and 5 claims a service that is not placed there.

@@ -53,8 +53,12 @@ impl Capacity {
         if count <= self.connections && bytes <= self.bytes {
             return Vec::new();
         }
-        let (mut used, fair) = (BTreeMap::<_, usize>::new(), bytes / FAIR_PARTS);
-        (0..all.len()).for_each(|index| *used.entry(network(index)).or_default() += cost(index));
+        // A network's share is measured in what is short. While memory is not, a fast transfer counts as one connection.
+        let is_memory_short = bytes > self.bytes;
+        let weight = |index: usize| if is_memory_short { cost(index) } else { CONNECTION_BYTES };
+        let mut used = BTreeMap::<_, usize>::new();
+        (0..all.len()).for_each(|index| *used.entry(network(index)).or_default() += weight(index));
+        let fair = used.values().sum::<usize>() / FAIR_PARTS;
         let (mut open, mut closed) = (Vec::from_iter(0..all.len()), Vec::new());
         open.sort_by_key(|index| Reverse(all[*index].idle));
         let [most, most_bytes] = [self.connections, self.bytes].map(|limit| limit - limit / FREED_PARTS);
@@ -64,7 +68,7 @@ impl Capacity {
                 let goes = *used > spared_bytes
                     && (count > most || (bytes > most_bytes && all[index].queued_bytes > 0));
                 if goes {
-                    (*used, count, bytes) = (*used - cost(index), count - 1, bytes - cost(index));
+                    (*used, count, bytes) = (*used - weight(index), count - 1, bytes - cost(index));
                     closed.push(index);
                 }
                 !goes
@@ -107,5 +111,13 @@ mod tests {
         assert_eq!(beside_streams(50, &[stalled; 9]), [50, 51]);
         let scattered = Vec::from_iter((100..120).map(|network| usage(network, 1, MIB)));
         assert_eq!(beside_streams(50, &scattered), Vec::from_iter(50..63));
+    }
+
+    #[test]
+    fn a_fast_download_outlives_idle_connections_while_memory_suffices() {
+        let idle = (0..3000).map(|number| usage((number % 250) as u8, 30, 0));
+        let all = Vec::from_iter(idle.chain([usage(251, 0, 6 * MIB)]));
+        let closed = Capacity::new(192 * MIB, 8192).excess(&all);
+        assert!(!closed.is_empty() && !closed.contains(&3000));
     }
 }

@@ -60,7 +60,12 @@ impl Link {
         tune(service)?;
         let requests = async {
             // A service that refuses an upload closes early, and its response must still arrive.
-            if self.pump(visitor, service).await.is_err() {
+            let has_failed = tokio::select! {
+                pumped = self.pump(visitor, service) => pumped.is_err(),
+                // After the service's half-close nothing else waits on its socket.
+                _ = service.ready(Interest::ERROR) => true,
+            };
+            if has_failed {
                 visitor.peer_addr()?;
             }
             Ok(())

@@ -11,6 +11,7 @@ use orama_protocol::services::Directory;
 use orama_runtime::lock;
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
+use socket2::SockRef;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
@@ -107,6 +108,13 @@ impl Sorter {
     async fn open(&self, caller: &TcpStream, directory: Arc<Directory>, service: String) -> Option<Instance> {
         let listing = directory.get(&service)?;
         let small = self.visitors.is_short_of_memory().then_some(SMALL_BUFFER_BYTES);
+        if let Some(bytes) = small {
+            let caller = SockRef::from(caller);
+            caller
+                .set_recv_buffer_size(bytes as usize)
+                .and(caller.set_send_buffer_size(bytes as usize))
+                .ok()?;
+        }
         let buffer_bytes = |node: Ipv4Addr| {
             small.or((node == self.services.own || node.is_loopback()).then_some(LOCAL_BUFFER_BYTES))
         };

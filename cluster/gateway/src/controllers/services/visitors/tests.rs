@@ -105,7 +105,7 @@ async fn a_client_that_pauses_after_a_half_close_gets_every_byte() {
 #[actix_web::test]
 async fn a_reset_on_either_side_frees_the_place() {
     let visitors = visitors(192, 100);
-    for (is_client, is_half_closed) in [(true, false), (true, true), (false, false)] {
+    for (is_client, is_half_closed) in [(true, false), (true, true), (false, false), (false, true)] {
         let (client, service) = connect(&visitors).await;
         let (mut failing, mut other) = if is_client { (client, service) } else { (service, client) };
         if is_half_closed {
