@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use orama_keyshare::VolumeKey;
 
@@ -153,10 +153,18 @@ impl LuksVolume {
         }
         finished.success(&self.programs.cryptsetup).map_err(run)?;
         self.binding().learn(key);
-        if let Err(error) = self.copy_slots() {
-            tracing::warn!(%error, "cannot copy the key slots, so damage to them would not be repaired");
-        }
         Ok(())
+    }
+
+    fn check_key(&self, key: &VolumeKey) -> Result<(), OpenError> {
+        let device = self.device_name();
+        let arguments =
+            ["open", "--test-passphrase", "--type", "luks2", "--key-file", "-", "--keyfile-size=32", &device];
+        self.key_checked(key, self.cryptsetup(&arguments, key.expose(), 4096))
+    }
+
+    fn lock_header(&self) -> MutexGuard<'_, ()> {
+        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn sync_device(&self) -> io::Result<()> {
@@ -255,10 +263,7 @@ impl DataVolume for LuksVolume {
     }
 
     fn test_key(&self, key: &VolumeKey) -> Result<(), OpenError> {
-        let device = self.device_name();
-        let arguments =
-            ["open", "--test-passphrase", "--type", "luks2", "--key-file", "-", "--keyfile-size=32", &device];
-        self.key_checked(key, self.cryptsetup(&arguments, key.expose(), 4096))
+        self.check_key(key).inspect(|()| self.keep_slots(&self.lock_header()))
     }
 
     fn open(&self, key: &VolumeKey) -> Result<(), OpenError> {
@@ -279,6 +284,7 @@ impl DataVolume for LuksVolume {
         let name = &self.mapper_name;
         let arguments = ["open", "--type", "luks2", "--key-file", "-", "--keyfile-size=32", &device, name];
         self.key_checked(key, self.cryptsetup(&arguments, key.expose(), 4096))
+            .inspect(|()| self.keep_slots(&self.lock_header()))
     }
 
     fn make_filesystem(&self) -> Result<(), FilesystemError> {
@@ -377,7 +383,7 @@ impl DataVolume for LuksVolume {
     fn mark_leaving(&self) -> Result<(), LeaveError> {
         let device = self.device_name();
         let write = |source| LeaveError::Write { device: device.clone(), source };
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.lock_header();
         if self.read_header().map_err(write)?.is_none() {
             return Err(LeaveError::NotEnrolled { device });
         }
@@ -387,7 +393,7 @@ impl DataVolume for LuksVolume {
     fn erase(&self) -> Result<(), LeaveError> {
         let device = self.device_name();
         let write = |source| LeaveError::Write { device: device.clone(), source };
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.lock_header();
         if !self.is_leaving().map_err(write)? {
             return Err(LeaveError::NotMarked { device });
         }

@@ -34,7 +34,14 @@ impl LuksVolume {
     }
 
     /// Copies the slots that have no copy yet. The caller has just seen a key open the volume.
-    pub(super) fn copy_slots(&self) -> io::Result<()> {
+    /// It must hold the header's lock, or a token that is being written would look like damage.
+    pub(super) fn keep_slots(&self, _header: &MutexGuard<'_, ()>) {
+        if let Err(error) = self.copy_slots() {
+            tracing::warn!(%error, "cannot copy the key slots, so damage to them would not be repaired");
+        }
+    }
+
+    fn copy_slots(&self) -> io::Result<()> {
         let mut copies = self.slot_copies();
         for (number, slot) in header::key_slots(&File::open(&self.device)?)?.ok_or_else(damaged_metadata)? {
             if copies.get(&number).is_none_or(|copy| copy.slot != slot) {
@@ -47,7 +54,7 @@ impl LuksVolume {
 
     /// The header's part of [`crate::DataVolume::scrub`].
     pub fn scrub_header(&self) -> io::Result<Vec<String>> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.lock_header();
         let mut copies = self.slot_copies();
         if copies.is_empty() || self.is_leaving()? {
             return Ok(Vec::new());
@@ -165,5 +172,23 @@ mod tests {
         let volume = volume.with_programs(Programs { cryptsetup: "/bin/true".into(), ..Programs::default() });
         device.as_file().write_all_at(&[0; 4096], 4096).unwrap();
         assert_eq!(volume.scrub_header().unwrap_err().to_string(), damaged_metadata().to_string());
+    }
+
+    #[test]
+    fn slots_are_copied_although_a_token_is_being_written() {
+        let (device, volume) = running();
+        let volume = volume.with_programs(Programs { cryptsetup: "/bin/true".into(), ..Programs::default() });
+        volume.slot_copies().clear();
+        let (key, whole) =
+            (VolumeKey::from_slice(&[1; 32]).ok().unwrap(), std::fs::read(device.path()).unwrap());
+        let (done, finished) = std::sync::mpsc::channel();
+        std::thread::scope(|scope| {
+            let _writing = volume.lock_header();
+            device.as_file().write_all_at(&[0; 4096], 4096).unwrap();
+            scope.spawn(|| done.send(volume.test_key(&key).is_ok()));
+            assert!(finished.recv_timeout(std::time::Duration::from_millis(300)).is_err());
+            device.as_file().write_all_at(&whole[4096..8192], 4096).unwrap();
+        });
+        assert!(finished.recv().unwrap() && volume.slot_copies().contains_key("0"));
     }
 }

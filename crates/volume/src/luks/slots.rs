@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use orama_keyshare::{KEY_BYTES, VolumeKey};
 use serde::de::IgnoredAny;
@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::LuksVolume;
 use crate::commands::{DUMP_LIMIT_BYTES, make_lock_directory};
-use crate::{DataVolume, KeySlotError, OpenError};
+use crate::{KeySlotError, OpenError};
 
 /// The first key on stdin.
 const KEY: [&str; 3] = ["--key-file", "-", "--keyfile-size=32"];
@@ -25,19 +25,20 @@ struct Slots {
 
 impl LuksVolume {
     pub(super) fn add_slot(&self, current: &VolumeKey, new: &VolumeKey) -> Result<(), KeySlotError> {
-        let (_writing, device) = (self.begin_change()?, self.device_name());
+        let (writing, device) = (self.begin_change()?, self.device_name());
         let mut keys = Zeroizing::new([0; 2 * KEY_BYTES]);
         keys[..KEY_BYTES].copy_from_slice(current.expose());
         keys[KEY_BYTES..].copy_from_slice(new.expose());
         let second_key = ["--new-keyfile-size=32", &device, "-"];
         self.run(&[&["luksAddKey", "--batch-mode"][..], &DERIVATION, &KEY, &second_key].concat(), &*keys)?;
         self.sync_device()?;
-        Ok(self.test_key(new)?)
+        Ok(self.check_key(new).inspect(|()| self.keep_slots(&writing))?)
     }
 
     pub(super) fn kill_other_slots(&self, key: &VolumeKey, tolerated: usize) -> Result<(), KeySlotError> {
-        let (_writing, device) = (self.begin_change()?, self.device_name());
-        self.test_key(key)?;
+        let (writing, device) = (self.begin_change()?, self.device_name());
+        self.check_key(key)?;
+        self.keep_slots(&writing);
         let dump = self.run(&["luksDump", "--batch-mode", "--dump-json-metadata", &device], b"")?;
         let Slots { keyslots } = serde_json::from_slice(&dump).map_err(io::Error::other)?;
         let mut others = Vec::new();
@@ -61,7 +62,7 @@ impl LuksVolume {
     }
 
     fn begin_change(&self) -> io::Result<MutexGuard<'_, ()>> {
-        let writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let writing = self.lock_header();
         if self.is_leaving()? {
             return Err(io::Error::other("the node is leaving its cluster"));
         }

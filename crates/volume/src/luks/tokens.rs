@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io;
-use std::sync::PoisonError;
 
 use zeroize::Zeroizing;
 
@@ -35,7 +34,7 @@ impl LuksVolume {
     ) -> Result<(), WriteStateError> {
         let device = self.device_name();
         let device_error = |source| WriteStateError::Device { device: device.clone(), source };
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.lock_header();
         if self.is_leaving().map_err(device_error)? {
             return Err(WriteStateError::Leaving { device });
         }
