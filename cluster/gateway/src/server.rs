@@ -144,12 +144,17 @@ impl Running {
     fn stop_listeners_on_signal(&mut self) -> std::io::Result<()> {
         let mut terminated = signal(SignalKind::terminate())?;
         let mut interrupted = signal(SignalKind::interrupt())?;
+        let (mut quit, visitors) = (signal(SignalKind::quit())?, Arc::clone(&self.visitors));
         let handles = Vec::from_iter(self.servers.iter().map(|(handle, _)| handle.clone()));
         self.loops.push(orama_runtime::spawn("signals", async move {
             let is_graceful = tokio::select! {
                 _ = terminated.recv() => true,
                 _ = interrupted.recv() => false,
+                _ = quit.recv() => false,
             };
+            if !is_graceful {
+                visitors.close_all();
+            }
             join_all(handles.iter().map(|handle| handle.stop(is_graceful))).await;
         }));
         Ok(())

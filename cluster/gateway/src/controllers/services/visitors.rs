@@ -83,6 +83,10 @@ impl Visitors {
         HealthReply::new(lock(&self.table).recently_cut())
     }
 
+    pub fn close_all(&self) {
+        lock(&self.table).open.values().for_each(|link| link.cut());
+    }
+
     /// Closes the idle connections, and waits for the others to end.
     pub async fn drain(&self) {
         let close_idle = || {
