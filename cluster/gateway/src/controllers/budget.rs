@@ -22,6 +22,7 @@ use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::sql::SqlError;
 use crate::clients::status;
 use crate::config::ControlPlane;
+use crate::registry::prefetch::ReadSet;
 use crate::registry::{Blocking as _, Node, Registry, Role};
 pub use lease::{Disruption, Lease};
 use member::Look;
@@ -45,11 +46,12 @@ pub enum BudgetError {
 pub struct Budget {
     registry: Arc<Registry>,
     is_self_hosted: bool,
+    reads: Arc<ReadSet>,
 }
 
 impl Budget {
     pub fn new(registry: Arc<Registry>, control_plane: ControlPlane) -> Self {
-        Self { registry, is_self_hosted: control_plane == ControlPlane::SelfHosted }
+        Self { registry, is_self_hosted: control_plane == ControlPlane::SelfHosted, reads: Arc::default() }
     }
 
     /// Takes a lease, which ends by itself when the node is seen back. `force` skips the check but not the lease.
@@ -121,7 +123,9 @@ impl Budget {
     }
 
     async fn poll(&self, agents: &Agents, only: Option<&Node>) -> Result<Survey, SqlError> {
-        let mut survey = self.registry.store(Survey::read).await?;
+        let reads = Arc::clone(&self.reads);
+        let mut survey =
+            self.registry.store(move |registry| registry.read_together(&reads, Survey::read)).await?;
         survey.is_self_hosted = self.is_self_hosted;
         let asked = survey.nodes().filter(|node| only.is_none_or(|only| only.node_id == node.node_id));
         let looks = asked.map(|node| async move {

@@ -36,6 +36,7 @@ use crate::clients::sql::SqlError;
 use crate::clients::status;
 use crate::clock::now;
 use crate::config::{ControlPlane, Rules};
+use crate::registry::prefetch::ReadSet;
 use crate::registry::{Blocking as _, Node, Outcome, Registry, Role};
 use behind::Backlog;
 pub use commands::Obstacle;
@@ -76,6 +77,7 @@ pub struct Rollouts {
     /// What the nodes last reported. After a restart they are asked again.
     seen: Mutex<Seen>,
     news: Notify,
+    reads: ReadSet,
 }
 
 impl Rollouts {
@@ -99,6 +101,7 @@ impl Rollouts {
             audit,
             seen: Mutex::default(),
             news: Notify::default(),
+            reads: ReadSet::default(),
         }
     }
 
@@ -241,7 +244,10 @@ impl Rollouts {
     /// Looks at the store and at what the nodes showed; after an operator's decision as well.
     fn refresh(&self) -> Result<(Plan, i64), SqlError> {
         let sights = self.lock().sights.clone();
-        let decided = decide(&self.registry, &sights, &self.rules, now())?;
+        // Between continents, reading one query at a time would outlast the poll that a step rests on.
+        let decided = self
+            .registry
+            .read_together(&self.reads, |registry| decide(registry, &sights, &self.rules, now()))?;
         match &decided.server_alarm {
             Some(text) => self.alarms.set(SERVER_ALARM, text),
             None => self.alarms.clear(SERVER_ALARM),

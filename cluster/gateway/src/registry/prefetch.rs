@@ -14,7 +14,7 @@ use crate::clients::sql::{Row, Sql, SqlError, Statement, default_if_damaged};
 pub(crate) struct ReadSet(Mutex<Vec<Statement>>);
 
 impl Registry {
-    /// Runs `read`, which must not write. Every row that it sees was read during this call.
+    /// Runs `read`. Every row that it sees was read during this call, and after any write of its own.
     pub(crate) fn read_together<T>(
         &self,
         expected: &ReadSet,
@@ -23,7 +23,7 @@ impl Registry {
         let statements = lock(&expected.0).clone();
         // A query that fails is repeated alone, so that its reader decides what the failure means.
         let rows = default_if_damaged(self.sql.query_all(&statements))?;
-        let answers = statements.into_iter().zip(rows).collect();
+        let answers = Mutex::new(statements.into_iter().zip(rows).collect());
         let sql = Arc::new(Prefetched { sql: Arc::clone(&self.sql), answers, asked: Mutex::default() });
         let result =
             read(&Self { sql: sql.clone(), seal: self.seal.clone(), deciding: Arc::clone(&self.deciding) })?;
@@ -34,13 +34,14 @@ impl Registry {
 
 struct Prefetched {
     sql: Arc<dyn Sql>,
-    answers: Vec<(Statement, Vec<Row>)>,
+    answers: Mutex<Vec<(Statement, Vec<Row>)>>,
     asked: Mutex<Vec<Statement>>,
 }
 
 impl Sql for Prefetched {
-    fn execute(&self, _: &[Statement]) -> Result<Vec<usize>, SqlError> {
-        Err(SqlError::Failed("cannot write within a series of reads".into()))
+    fn execute(&self, statements: &[Statement]) -> Result<Vec<usize>, SqlError> {
+        lock(&self.answers).clear();
+        self.sql.execute(statements)
     }
 
     fn query(&self, statement: &Statement) -> Result<Vec<Row>, SqlError> {
@@ -48,7 +49,7 @@ impl Sql for Prefetched {
         if !asked.contains(statement) {
             asked.push(statement.clone());
         }
-        match self.answers.iter().find(|(fetched, _)| fetched == statement) {
+        match lock(&self.answers).iter().find(|(fetched, _)| fetched == statement) {
             Some((_, rows)) => Ok(rows.clone()),
             None => self.sql.query(statement),
         }
@@ -106,8 +107,17 @@ pub(crate) mod tests {
         );
         registry.execute("DROP TABLE extra", vec![]).unwrap();
         assert_eq!(registry.read_together(&expected, read).unwrap(), (Some("new".into()), 0));
-        assert!(
-            registry.read_together(&expected, |registry| registry.set_certificate_signature("x")).is_err()
-        );
+    }
+
+    #[test]
+    fn a_series_sees_its_own_write() {
+        let (registry, expected) = (counted().0, ReadSet::default());
+        for text in ["first", "second"] {
+            let write_and_read = |registry: &Registry| {
+                registry.set_certificate_signature(text)?;
+                registry.certificate_signature()
+            };
+            assert_eq!(registry.read_together(&expected, write_and_read).unwrap().as_deref(), Some(text));
+        }
     }
 }
