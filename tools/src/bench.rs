@@ -38,6 +38,9 @@ use crate::workspace::{Workspace, WorkspaceError, cargo};
 
 use samples::{Samples, line};
 
+/// The memory that the manual requires of a node. The kernel clears all of it at boot, so the size matters.
+const NODE_MEMORY_MIB: u32 = 2048;
+
 #[derive(clap::Args)]
 pub struct Arguments {
     #[command(subcommand)]
@@ -200,6 +203,7 @@ fn boot(runs: u32) -> Result<(), BenchError> {
         return Ok(());
     }
     let mut scenario = Scenario::prepare_in(&built.artifacts, "bench", Image::Shipped)?;
+    scenario.machine.set_memory_mib(NODE_MEMORY_MIB);
     let node = enroll(&mut scenario)?;
     println!("rss, idle after enrollment: {}", rss(&scenario, &node)?);
     let floor = floor(&mut scenario, &built, &node)?;
