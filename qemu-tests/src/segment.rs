@@ -112,9 +112,31 @@ pub fn drop_packets(network: &Namespace, pairs: &[(Ipv4Addr, Ipv4Addr)]) -> Resu
 /// The host answers at this address too, and forwards for machines whose lease puts no other address on their link.
 pub fn add_router(network: &Namespace, address: &str) -> Result<(), SegmentError> {
     ip(network, &format!("address add {address}/32 dev {BRIDGE}"))?;
-    let setting = "/proc/sys/net/ipv4/ip_forward";
-    let written = network.run(|| std::fs::write(setting, "1"));
+    set_ipv4(network, "ip_forward", "1")
+}
+
+/// Routes what the machines send to each other out of `interface`, and delivers what comes back in on it.
+/// Their leases must put no other address on their link.
+pub fn route_through(network: &Namespace, interface: &str) -> Result<(), SegmentError> {
+    ip(network, &format!("link set {interface} txqueuelen 10000 up"))?;
+    ip(network, &format!("route add default dev {interface} table 100"))?;
+    ip(network, &format!("rule add iif {BRIDGE} table 100"))?;
+    // The packets return from an interface that has no route to their source.
+    for scope in ["all", interface] {
+        set_ipv4(network, &format!("conf/{scope}/rp_filter"), "0")?;
+    }
+    set_ipv4(network, "ip_forward", "1")
+}
+
+fn set_ipv4(network: &Namespace, name: &str, value: &str) -> Result<(), SegmentError> {
+    let setting = format!("/proc/sys/net/ipv4/{name}");
+    let written = network.run(|| std::fs::write(&setting, value));
     written.map_err(|source| SegmentError::Run { arguments: format!("a write to {setting}"), source })
+}
+
+/// Tells the host this machine's MAC address. An unanswered ARP request is repeated only after a second.
+pub fn skip_arp(network: &Namespace, Port { address, mac, .. }: &Port) -> Result<(), SegmentError> {
+    ip(network, &format!("neighbour replace {address} lladdr {mac} dev {BRIDGE} nud permanent"))
 }
 
 /// As a firewall in front of the host does: it neither sends nor receives WireGuard's packets while `blocked`.

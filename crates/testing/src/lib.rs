@@ -10,6 +10,7 @@ pub mod wait;
 mod tests;
 
 use std::process::Child;
+use std::time::{Duration, Instant};
 
 /// A child process that is killed when the test ends, however it ends.
 pub struct Process(pub Child);
@@ -26,6 +27,27 @@ pub fn isolate_network() {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("run as root: cargo xtask test host");
     let status = std::process::Command::new("/sbin/ip").args(["link", "set", "lo", "up"]).status();
     assert!(status.expect("Debian's package iproute2").success(), "cannot bring up loopback");
+}
+
+/// Passes each packet from `receive` to `send` after `delay`, in order, until `receive` returns `None`. It stands in
+/// for netem, which not every kernel has.
+pub fn delay_packets(
+    delay: Duration,
+    mut receive: impl FnMut() -> Option<Vec<u8>> + Send + 'static,
+    mut send: impl FnMut(&[u8]) + Send + 'static,
+) {
+    let (queue, queued) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        while let Some(packet) = receive() {
+            queue.send((Instant::now() + delay, packet)).expect("the sending thread runs");
+        }
+    });
+    std::thread::spawn(move || {
+        for (due, packet) in queued {
+            std::thread::sleep(due.saturating_duration_since(Instant::now()));
+            send(&packet);
+        }
+    });
 }
 
 /// Reports something that a test cannot check on this machine. libtest does not capture the line, and

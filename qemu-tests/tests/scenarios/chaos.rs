@@ -8,7 +8,7 @@ pub mod cluster;
 mod faults;
 mod health;
 mod rotation;
-mod schedule;
+pub mod schedule;
 mod tally;
 
 use std::time::{Duration, Instant};

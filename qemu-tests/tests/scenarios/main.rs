@@ -14,6 +14,7 @@ mod enroll_election;
 mod enroll_interrupted;
 mod enroll_refusals;
 mod examples;
+mod far_apart;
 mod firmware;
 mod first_cluster;
 mod genesis;

@@ -124,12 +124,15 @@ impl Replica {
 
     /// This node's copy of the registry as SQL.
     pub fn registry_dump(&self) -> Result<String, String> {
+        Ok(self.ask_registry("/db/backup?fmt=sql&noleader")?.text())
+    }
+
+    pub fn ask_registry(&self, path: &str) -> Result<Answer, String> {
         let password = password(&self.inside, "registry")?;
         let network = self.inside.network().map_err(|error| error.to_string())?;
-        let dump =
-            Database::registry(Arc::new(network), &password).get(self.address, "/db/backup?fmt=sql&noleader");
-        match dump.map_err(|error| error.to_string())? {
-            dump if dump.status == 200 => Ok(dump.text()),
+        let answer = Database::registry(Arc::new(network), &password).get(self.address, path);
+        match answer.map_err(|error| error.to_string())? {
+            answer if answer.status == 200 => Ok(answer),
             refused => Err(format!("{}: {}", refused.status, refused.text())),
         }
     }

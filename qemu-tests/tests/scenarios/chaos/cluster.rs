@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use orama_protocol::update::UpdateState;
 use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::fleet::Fleet;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
 use qemu_tests::process::{TAIL_LINES, tail};
@@ -57,10 +58,16 @@ pub struct Cluster {
 impl Cluster {
     /// Healthy, with every key at its guardians, and after the first snapshot of every replica.
     pub fn start(name: &str, nodes: usize) -> Self {
+        Self::start_with(name, nodes, |_| ())
+    }
+
+    /// `prepare` changes the network before any machine is switched on.
+    pub fn start_with(name: &str, nodes: usize, prepare: impl FnOnce(&mut Fleet)) -> Self {
         assert!(nodes >= 6, "fewer than six nodes do not unlock each other after a power cut");
         let artifacts = Artifacts::from_environment().or_fail();
         let machines = u8::try_from(nodes + SPARE).or_fail();
         let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Database, machines).or_fail();
+        prepare(&mut owned.fleet);
         let began = Instant::now();
         owned.fleet.start_enrolling(0..nodes).or_fail();
         owned.begins().or_fail();

@@ -6,7 +6,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use defguard_boringtun::device::tun::TunSocket;
@@ -142,18 +142,12 @@ fn enter_network() {
     {
         assert!(Command::new("ip").args(words.split(' ')).status().unwrap().success(), "{words}");
     }
-    let (writer, (queue, queued)) = (Arc::clone(&reader), mpsc::channel());
-    std::thread::spawn(move || {
-        while let Ok(packet) = reader.read(&mut [0; 9000]) {
-            // Swapping the two addresses of an IPv4 packet changes no checksum.
-            packet[12..20].rotate_left(4);
-            queue.send((Instant::now() + ONE_WAY, packet.to_vec())).unwrap();
-        }
-    });
-    std::thread::spawn(move || {
-        for (due, packet) in queued {
-            std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            let _ = writer.write4(&packet);
-        }
-    });
+    let writer = Arc::clone(&reader);
+    let receive = move || {
+        let mut packet = reader.read(&mut [0; 9000]).ok()?.to_vec();
+        // Swapping the two addresses of an IPv4 packet changes no checksum.
+        packet[12..20].rotate_left(4);
+        Some(packet)
+    };
+    orama_testing::delay_packets(ONE_WAY, receive, move |packet| _ = writer.write4(packet));
 }
