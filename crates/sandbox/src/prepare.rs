@@ -199,9 +199,8 @@ impl<'a> Preparation<'a> {
         let no_limits = CgroupLimits::default();
         let limits = if self.limits { &policy.cgroup } else { &no_limits };
         let cgroup = Cgroup::create(self.base, self.cgroup, limits)?;
-        let (nofile, mut rlimits): (Vec<_>, Vec<_>) =
+        let (nofile, rlimits): (Vec<_>, Vec<_>) =
             policy.limits.iter().map(rlimit).partition(|(resource, _)| *resource == libc::RLIMIT_NOFILE);
-        rlimits.extend(nofile.iter().filter_map(|(_, wanted)| room_for(wanted)));
         let work_dir = policy.data_dir().map_or(OsStr::new("/"), |path| path.as_os_str());
         Ok(Prepared {
             name: policy.name.clone(),
@@ -230,7 +229,7 @@ impl<'a> Preparation<'a> {
             },
             namespaces: policy.namespaces,
             rlimits,
-            nofile: nofile.first().map(|(_, limit)| *limit),
+            nofile: nofile.first().map(|(_, wanted)| attainable_nofile(*wanted)),
             ambient: policy.capabilities.iter().fold(0, |set, capability| set | 1 << capability.number()),
             uid: policy.uid,
             gid: policy.gid,
@@ -445,10 +444,16 @@ fn rlimit(limit: &Rlimit) -> (u32, libc::rlimit64) {
     (resource, libc::rlimit64 { rlim_cur: value, rlim_max: value })
 }
 
-/// The limit of open files is set last, by a child that may only lower it. Where ours is lower than what is wanted (4096
-/// for PID 1), the child makes room while it still may.
-fn room_for(wanted: &libc::rlimit64) -> Option<(u32, libc::rlimit64)> {
-    let (soft, hard) = nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).ok()?;
-    let room = libc::rlimit64 { rlim_cur: soft, rlim_max: wanted.rlim_max };
-    (hard < wanted.rlim_max).then_some((libc::RLIMIT_NOFILE, room))
+/// The child sets its limit of open files last, when it may only lower it. So this raises our own hard limit
+/// (4096 for PID 1) as far as needed. A container may forbid that, and the child then gets the container's limit.
+fn attainable_nofile(wanted: libc::rlimit64) -> libc::rlimit64 {
+    use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
+    match getrlimit(RLIMIT_NOFILE) {
+        Ok((soft, hard))
+            if hard < wanted.rlim_max && setrlimit(RLIMIT_NOFILE, soft, wanted.rlim_max).is_err() =>
+        {
+            libc::rlimit64 { rlim_cur: hard, rlim_max: hard }
+        }
+        _ => wanted,
+    }
 }

@@ -65,6 +65,14 @@ fn rlimits_bound_forks_and_files() {
     assert_eq!(killed_by(rig.run(&["fill", "/tmp/big"]).status), Some(libc::SIGXFSZ));
 }
 
+/// A node raises its own limit for that, and a container that may not do so passes its limit on.
+#[test]
+fn a_service_starts_although_it_wants_more_files_than_its_parent_has() {
+    let mut rig = Rig::new();
+    rig.sections = "[rlimits]\nnofile = 1048576\n".to_owned();
+    assert_eq!(rig.run(&["eat", "1"]).stdout, "eaten\n");
+}
+
 #[test]
 fn every_limit_arrives_in_the_kernel_or_names_its_controller() {
     let mut rig = Rig::new();
