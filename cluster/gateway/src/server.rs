@@ -36,7 +36,7 @@ use roles::Roles;
 use site::Site;
 
 /// Connections at once: a whole cluster that waits for enrollment, and as many others. Whoever comes then still gets in, see
-/// [`Connections`]. Together they hold less than 100 MiB, of the 192 MiB that the service has on a node.
+/// [`Connections`]. Together they hold less than 100 MiB, of the 224 MiB that the service has on a node.
 const CONNECTIONS: usize = 512;
 /// The same on the loopback listener, which has one client.
 const LOCAL_CONNECTIONS: usize = 32;

@@ -72,5 +72,6 @@ mod upgrade_5761bc7;
 mod upgrade_9ed1074;
 mod upgrade_cluster;
 mod verity;
+mod visitors;
 mod web_app;
 mod worker;

@@ -1,4 +1,6 @@
-//! Whether the service alone could use up the machine's local ports: then nobody connects any more, the agent included.
+//! Warns if a service that leaks sockets could use up the machine's local ports, after which not even the agent
+//! can connect. No limit of open files stops a service that does so on purpose: a thread that waits in `poll`
+//! keeps its sockets after they are closed.
 
 use syscalls::x86_64::Sysno;
 
@@ -7,7 +9,7 @@ use crate::rules::{Comparison, Condition};
 use crate::space::Space;
 use crate::spec::Rlimit;
 use crate::verdict::may;
-use crate::{CLOSED_SOCKETS, LOCAL_PORTS, MAPPED_SOCKETS, ORPHANED_SOCKETS};
+use crate::{CLOSED_SOCKETS, LOCAL_PORTS, ORPHANED_SOCKETS};
 
 pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
@@ -19,10 +21,8 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
         _ => None,
     });
     let tables = if has_many_tables(profile) { policy.cgroup.pids.unwrap_or(u64::MAX) } else { 1 };
-    // As many again can be on their way through a socket pair. Mapped sockets count once: no service that forks would pass
-    // else, whatever its limits.
-    let open = files.unwrap_or(u64::MAX).saturating_mul(tables.saturating_add(1));
-    let sockets = open.saturating_add(MAPPED_SOCKETS + CLOSED_SOCKETS + ORPHANED_SOCKETS);
+    let open = files.unwrap_or(u64::MAX).saturating_mul(tables);
+    let sockets = open.saturating_add(CLOSED_SOCKETS + ORPHANED_SOCKETS);
     if sockets <= LOCAL_PORTS {
         return;
     }

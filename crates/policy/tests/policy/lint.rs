@@ -195,14 +195,14 @@ fn capabilities_nobody_needs() {
 #[test]
 fn services_that_could_take_all_local_ports() {
     let files = |nofile| format!("[rlimits]\nnofile = {nofile}\n");
-    check_section(&files(9216), &[]);
-    check_section(&files(9217), &["14:10 all-ports"]);
-    check_section(&(files(9217) + "[namespaces]\nnet = true\n"), &[]);
+    check_section(&files(26_624), &[]);
+    check_section(&files(26_625), &["14:10 all-ports"]);
+    check_section(&(files(26_625) + "[namespaces]\nnet = true\n"), &[]);
     // Each process has as many.
     let forks = rule("syscalls = [\"fork\"]");
     check_section(&forks, &["2:8 all-ports"]);
-    check_section(&(forks.clone() + &files(1024) + "[cgroup]\npids = 17\n"), &[]);
-    check_section(&(forks + &files(1024) + "[cgroup]\npids = 18\n"), &["17:10 all-ports"]);
+    check_section(&(forks.clone() + &files(1024) + "[cgroup]\npids = 26\n"), &[]);
+    check_section(&(forks + &files(1024) + "[cgroup]\npids = 27\n"), &["17:10 all-ports"]);
     // A thread that leaves the common table has one of its own.
     check_section(&rule("syscalls = [\"close_range\"]"), &["2:8 all-ports"]);
 }

@@ -12,6 +12,8 @@ use orama_http::networks;
 const CONNECTION_BYTES: usize = 11 * 1024;
 /// These descriptors stay free for operators, nodes, the registry and connections that are not yet sorted.
 const RESERVED_FILES: usize = 2192;
+/// This much memory stays free for the gateway's other work, or half of a smaller limit.
+const RESERVED_BYTES: usize = 96 << 20;
 /// A network that uses more than one part in this many loses its connections first.
 const FAIR_PARTS: usize = 8;
 /// One part in this many is freed at once, so that a full gateway does not choose for every new visitor.
@@ -32,10 +34,11 @@ pub struct Usage {
 }
 
 impl Capacity {
-    /// Visitors get half of the gateway's memory. At least a fifth of that stays for data.
+    /// Visitors get what is not reserved. At least an eighth of their memory stays for data.
     pub fn new(memory_bytes: usize, files: usize) -> Self {
-        let (bytes, files) = (memory_bytes / 2, files - RESERVED_FILES.min(files / 2));
-        Self { connections: (files / 2).min(bytes / 5 * 4 / CONNECTION_BYTES), bytes }
+        let bytes = memory_bytes - RESERVED_BYTES.min(memory_bytes / 2);
+        let files = files - RESERVED_FILES.min(files / 2);
+        Self { connections: (files / 2).min(bytes / 8 * 7 / CONNECTION_BYTES), bytes }
     }
 
     /// How much data may wait in the sockets of this many connections.
@@ -90,10 +93,10 @@ mod tests {
 
     #[test]
     fn capacity_follows_memory_and_leaves_files_to_operators() {
-        let limits = [(64, 8192), (192, 8192), (192, 20_000), (192, 1024)];
+        let limits = [(64, 8192), (224, 8192), (224, 24_576), (1024, 24_576), (224, 1024)];
         assert_eq!(
             limits.map(|(mib, files)| Capacity::new(mib * MIB, files).connections),
-            [2383, 3000, 7149, 256]
+            [2606, 3000, 10_426, 11_192, 256]
         );
     }
 

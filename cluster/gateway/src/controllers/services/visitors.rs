@@ -15,7 +15,7 @@ use super::link::Link;
 
 /// The gateway's profile sets this to its memory limit on the node.
 const MEMORY_VARIABLE: &str = "ORAMA_MEMORY_BYTES";
-const DEFAULT_MEMORY_BYTES: usize = 192 << 20;
+const DEFAULT_MEMORY_BYTES: usize = 224 << 20;
 /// Between two measurements the queues can exceed their room: by 25 MB on a link of 10 Gbit/s.
 const MEASURE_EVERY: Duration = Duration::from_millis(20);
 const PAGE_BYTES: usize = 4096;
