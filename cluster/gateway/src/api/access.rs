@@ -51,7 +51,10 @@ pub async fn reject(request: &HttpRequest, operator: &Operator, what: String, er
 pub async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Operator, ApiError> {
     let key = key.ok_or_else(|| unauthorized("this request needs an operator's API key as bearer token"))?;
     let operators = data::<Operators>(request)?;
-    let operator = operators.store(move |operators| operators.identify(&key)).await?;
+    let operator = match degraded::take_identified(request, &key) {
+        Some(operator) => Ok(operator),
+        None => operators.store(move |operators| operators.identify(&key)).await?,
+    };
     let operator = operator.map_err(|why| wrong_credential(request, unauthorized(why)))?;
     degraded::permit_operator(request, &operator).await?;
     if let Some(peer) = request.peer_addr() {

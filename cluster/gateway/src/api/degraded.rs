@@ -13,6 +13,7 @@ use actix_web::http::header::{HeaderName, HeaderValue};
 use actix_web::http::{ConnectionType, Method, StatusCode};
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpMessage as _, HttpRequest, HttpResponse, web};
+use orama_protocol::Redacted;
 use orama_protocol::agent::{Action, CommandRequest};
 use orama_protocol::cluster::CLUSTER_NAME_PATH;
 use orama_protocol::diagnosis::NODE_DIAGNOSIS_PATH;
@@ -25,7 +26,7 @@ use orama_protocol::retry::OUTAGE_LIMIT;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{ApiError, request};
+use super::{ApiError, access, request};
 use crate::clients::agents::Reply;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
@@ -33,6 +34,7 @@ use crate::controllers::leader::{Relay, Role};
 use crate::controllers::operators::Operators;
 use crate::controllers::standby::{self, Standby, TRUSTED_DAYS};
 use crate::registry::{Blocking as _, Operator, Registry};
+use crate::token;
 
 const READS: &[&str] = &[
     "/v1/fleet/report",
@@ -77,6 +79,15 @@ pub struct Fallback {
 #[derive(Clone)]
 struct Degraded(Arc<Standby>);
 
+/// The operator whom the check for an outage has found for this credential.
+struct Identified(Redacted, Operator);
+
+/// Returns the operator only once, so that a later check of the credential reads the registry again.
+pub(super) fn take_identified(request: &HttpRequest, credential: &Redacted) -> Option<Operator> {
+    let Identified(checked, operator) = request.extensions_mut().remove()?;
+    token::same_digest(&token::digest(&checked), &token::digest(credential)).then_some(operator)
+}
+
 fn standby_of(request: &HttpRequest) -> Option<Arc<Standby>> {
     request.extensions().get::<Degraded>().map(|Degraded(standby)| Arc::clone(standby))
 }
@@ -108,7 +119,7 @@ pub async fn dispatch(
         }
         let is_read = request.method() == Method::GET;
         is_allowed &= standby.is_usable();
-        let mut is_down = fallback.is_down(is_allowed && is_read).await;
+        let mut is_down = fallback.is_down(is_read.then(|| request.request()), is_allowed && is_read).await;
         if is_down && !(is_allowed && needs_no_registry(&mut request).await?) {
             is_down = !timeout_at(deadline, fallback.recovers()).await.unwrap_or(false);
         }
@@ -166,11 +177,11 @@ fn mark(answer: Result<ServiceResponse, Error>, why: &'static str) -> Result<Ser
 
 impl Fallback {
     /// The standby's next refresh ends the outage. Unless `is_urgent`, waits for as long as the registry may still answer.
-    async fn is_down(&self, is_urgent: bool) -> bool {
+    async fn is_down(&self, read: Option<&HttpRequest>, is_urgent: bool) -> bool {
         let is_down = tokio::select! {
             biased;
             () = self.standby.outage() => true,
-            read = self.registry.store(Registry::first_key) => matches!(read, Err(SqlError::Unavailable { .. })),
+            probed = self.probe(read) => matches!(probed, Err(SqlError::Unavailable { .. })),
             () = sleep(READ_PATIENCE), if is_urgent => true,
         };
         if is_down {
@@ -179,10 +190,28 @@ impl Fallback {
         is_down
     }
 
+    /// Reads the registry once. Looking up the credential of `read` for that saves it up to two round trips.
+    async fn probe(&self, read: Option<&HttpRequest>) -> Result<(), SqlError> {
+        let found = read.and_then(|read| {
+            Some((read, access::bearer(read)?, request::data::<Operators>(read).ok()?.clone()))
+        });
+        let Some((read, credential, operators)) = found else {
+            return self.registry.store(Registry::first_key).await.map(drop);
+        };
+        let identify = move |registry: &Registry| {
+            let operator = operators.identify_in(registry, &credential)?;
+            Ok(operator.ok().map(|operator| Identified(credential, operator)))
+        };
+        if let Some(identified) = self.registry.store(identify).await? {
+            read.extensions_mut().insert(identified);
+        }
+        Ok(())
+    }
+
     /// A refresh may have read a replica that has no leader, so the registry is asked again.
     async fn recovers(&self) -> bool {
         while self.standby.recovers_within(OUTAGE_LIMIT).await {
-            if !self.is_down(false).await {
+            if !self.is_down(None, false).await {
                 return true;
             }
         }

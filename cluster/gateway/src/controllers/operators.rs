@@ -49,13 +49,20 @@ impl Operators {
 
     /// The operator with this credential, or why it is not accepted. Blocks.
     pub fn identify(&self, credential: &Redacted) -> Result<Result<Operator, String>, SqlError> {
+        self.identify_in(&self.registry, credential)
+    }
+
+    /// Does the same through another handle of the registry, such as one that does not wait for an outage to end.
+    pub(crate) fn identify_in(
+        &self,
+        registry: &Registry,
+        credential: &Redacted,
+    ) -> Result<Result<Operator, String>, SqlError> {
         if SignIn::is_credential(credential.expose()) {
-            return self
-                .registry
+            return registry
                 .read_together(&self.wallet_reads, |registry| self.signed_in(registry, credential));
         }
-        Ok(self
-            .registry
+        Ok(registry
             .read_together(&self.key_reads, |registry| registry.operator(&token::digest(credential)))?
             .ok_or_else(|| "the API key is wrong".to_owned()))
     }

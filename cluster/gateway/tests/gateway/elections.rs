@@ -39,6 +39,19 @@ fn every_route_that_changes_state_has_a_case() {
     assert_eq!(Vec::from_iter(covered.symmetric_difference(&routes)), [&""; 0], "see elections/cases.rs");
 }
 
+#[actix_web::test]
+async fn a_read_looks_for_an_outage_and_checks_its_credential_in_one_request() {
+    let mut site = cluster::site(237);
+    let cluster = Cluster::start(&mut site, &[]).await;
+    let status = async |key| cluster.send("GET", "/v1/fleet/report", key, &Value::Null).await.unwrap().status;
+    cluster.store.state().key_reads = 0;
+    assert_eq!(status(KEY).await, 200);
+    assert_eq!(cluster.store.state().key_reads, 1);
+    assert_eq!(status(&KEY.replace('a', "c")).await, 401);
+    cluster.store.rows("DELETE FROM settings WHERE name = 'admin_key_sha256'");
+    assert_eq!(status(KEY).await, 401);
+}
+
 /// Hides times and random values.
 fn masked(text: &str) -> String {
     let mask = |word: &str| {

@@ -31,6 +31,8 @@ pub struct State {
     pub fault: Option<(Position, Fault)>,
     pub has_new_leader: bool,
     pub is_down: bool,
+    /// How many requests have read the digest of the first API key.
+    pub key_reads: usize,
 }
 
 pub struct Store {
@@ -42,7 +44,14 @@ impl Store {
     pub fn start(address: Ipv4Addr) -> Self {
         let (listener, database) =
             (TcpListener::bind((address, 0)).unwrap(), Connection::open_in_memory().unwrap());
-        let state = State { database, writes: None, fault: None, has_new_leader: false, is_down: false };
+        let state = State {
+            database,
+            writes: None,
+            fault: None,
+            has_new_leader: false,
+            is_down: false,
+            key_reads: 0,
+        };
         let store = Self { address: listener.local_addr().unwrap(), state: Arc::new(Mutex::new(state)) };
         let state = Arc::clone(&store.state);
         // It ends at the empty request that `drop` sends.
@@ -86,6 +95,7 @@ fn serve(state: &Mutex<State>, mut stream: &TcpStream) -> Option<()> {
 impl State {
     fn reply(&mut self, is_write: bool, statements: &[Vec<Value>]) -> Option<Value> {
         let fault = if is_write { self.fault_of(statements) } else { None };
+        self.key_reads += usize::from(statements.iter().flatten().any(|value| value == "admin_key_sha256"));
         self.is_down |= fault == Some(Fault::Outage);
         if self.is_down {
             return Some(json!({ "error": "leader not found" }));
