@@ -114,6 +114,13 @@ pub fn for_bench(workspace: &Workspace, kind: Kind) -> Result<Built, ImagesError
     Ok(Built { artifacts, image, options })
 }
 
+/// Compiles our programs as a release ships them, and returns their folder.
+pub fn release_programs(workspace: &Workspace) -> Result<PathBuf, ImagesError> {
+    let options =
+        ImageOptions { purpose: Purpose::Release, ..ImageOptions::new(&workspace.root, &workspace.target) };
+    Ok(Parts::prepare(&options)?.host_programs()[0].with_file_name(""))
+}
+
 /// Compiles the Go services of these images and the further ones, and gives their paths.
 pub fn services(
     workspace: &Workspace,

@@ -56,3 +56,13 @@ pub fn not_checked(what: &str) {
     use std::io::Write as _;
     std::io::stderr().write_all(format!("not checked: {what}\n").as_bytes()).expect("standard error is open");
 }
+
+/// Returns the program that cargo built for the test. Under `cargo xtask bench` it returns the program of the same
+/// name that a release ships instead.
+pub fn measured_program(built: &str) -> std::path::PathBuf {
+    let built = std::path::PathBuf::from(built);
+    match (std::env::var_os("ORAMA_TEST_RELEASE_PROGRAMS"), built.file_name()) {
+        (Some(folder), Some(name)) => std::path::Path::new(&folder).join(name),
+        _ => built,
+    }
+}

@@ -1,12 +1,12 @@
 //! `cargo xtask bench backup`: a backup of rqlite into an S3 server on loopback, against `curl | age | rclone rcat` in
 //! the same run, and the peak memory of the whole gateway. The measurement is a test beside the real programs.
 
-use super::cluster::{ClusterError, Measured};
+use super::cluster::{ClusterError, Measurement, with_release_programs};
 use super::samples::{aim, busy, line, median};
 use crate::setup::{self, For};
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::Workspace;
 
-const TEST: &str = "speed::a_backup_is_streamed";
+const TEST: Measurement = Measurement { program: "host_backup", test: "speed::a_backup_is_streamed" };
 const SPEED_AIM: f64 = 0.8;
 const MEMORY_AIM_MIB: f64 = 64.0;
 
@@ -23,18 +23,15 @@ pub struct Arguments {
 /// Whether every aim was met.
 pub fn run(workspace: &Workspace, arguments: &Arguments) -> Result<bool, ClusterError> {
     setup::ensure(For::Test)?;
-    let mut build = cargo();
-    build.current_dir(&workspace.root).args(["build", "--release", "--bin", "orama"]);
-    let status = build.status().map_err(ClusterError::Start)?;
-    if !status.success() {
-        return Err(ClusterError::Failed { test: TEST, status });
-    }
+    let folders = with_release_programs(workspace)?;
+    let [programs, packages] = folders.each_ref().map(|(name, folder)| (*name, folder.as_str()));
     busy();
     println!("{:<58} {:>8} {:>8} {:>8}", "", "least", "median", "most");
     let (mut missed, mut ratios) = (Vec::new(), Vec::new());
     for megabytes in &arguments.megabytes {
+        let settings = [programs, packages, ("ORAMA_MEGABYTES", &megabytes.to_string())];
         let runs =
-            (0..arguments.runs).map(|_| measure(workspace, *megabytes)).collect::<Result<Vec<_>, _>>()?;
+            (0..arguments.runs).map(|_| TEST.run(workspace, &settings)).collect::<Result<Vec<_>, _>>()?;
         let numbers = |name| runs.iter().map(|run| run.number(name)).collect::<Result<Vec<_>, _>>();
         let (ours, theirs, peaks) = (numbers("gateway")?, numbers("pipeline")?, numbers("peak")?);
         ratios = ours.iter().zip(&theirs).map(|(ours, theirs)| theirs / ours).collect();
@@ -48,22 +45,4 @@ pub fn run(workspace: &Workspace, arguments: &Arguments) -> Result<bool, Cluster
     }
     aim(&mut missed, format!("at least {SPEED_AIM} of the pipeline's speed"), median(&ratios) >= SPEED_AIM);
     Ok(missed.is_empty())
-}
-
-fn measure(workspace: &Workspace, megabytes: u32) -> Result<Measured, ClusterError> {
-    let mut test = cargo();
-    test.current_dir(&workspace.root).env("ORAMA_MEGABYTES", megabytes.to_string());
-    test.env("ORAMA_TEST_PACKAGES", setup::unpacked_folder(workspace));
-    test.args([
-        "test",
-        "--quiet",
-        "--release",
-        "--test",
-        "host_backup",
-        "--",
-        "--exact",
-        "--nocapture",
-        TEST,
-    ]);
-    Measured::of(&mut test, TEST)
 }

@@ -15,6 +15,8 @@ const ENROLLMENTS: &str = "50";
 pub enum ClusterError {
     #[error("cannot set up this machine")]
     Setup(#[from] SetupError),
+    #[error("cannot compile the programs of a release")]
+    Programs(#[from] crate::images::ImagesError),
     #[error("cannot start cargo")]
     Start(#[source] std::io::Error),
     #[error("the measurement {test} failed ({status}); is this root?")]
@@ -87,6 +89,17 @@ impl Measurement {
         command.args(["--exact", "--nocapture", "--include-ignored", self.test]);
         Measured::of(&mut command, self.test)
     }
+}
+
+/// Returns what a test needs in order to measure the programs of a release beside those of other projects.
+pub(super) fn with_release_programs(
+    workspace: &Workspace,
+) -> Result<[(&'static str, String); 2], ClusterError> {
+    let folders = [
+        ("ORAMA_TEST_RELEASE_PROGRAMS", crate::images::release_programs(workspace)?),
+        ("ORAMA_TEST_PACKAGES", crate::setup::unpacked_folder(workspace)),
+    ];
+    Ok(folders.map(|(name, folder)| (name, folder.display().to_string())))
 }
 
 /// Among what the test runner says.

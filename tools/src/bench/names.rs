@@ -1,12 +1,12 @@
 //! `cargo xtask bench names`: a connection for a public name through the gateway, against HAProxy in TCP mode in the same
 //! run. The measurement is a test of the gateway, and needs root.
 
-use super::cluster::{ClusterError, Measured};
+use super::cluster::{ClusterError, Measurement, with_release_programs};
 use super::samples::{aim, busy, line, median};
 use crate::setup::{self, For};
-use crate::workspace::{Workspace, cargo};
+use crate::workspace::Workspace;
 
-const TEST: &str = "services::speed::against_haproxy";
+const TEST: Measurement = Measurement { program: "gateway", test: "services::speed::against_haproxy" };
 const RUNS: usize = 5;
 const SPEED_AIM: f64 = 0.9;
 /// Each measure, with the labels of the test's two figures for it.
@@ -20,11 +20,13 @@ const SPEEDS: [(&str, &str, &str); 4] = [
 /// Whether every aim was met.
 pub fn run(workspace: &Workspace) -> Result<bool, ClusterError> {
     setup::ensure(For::Bench)?;
+    let folders = with_release_programs(workspace)?;
+    let settings = folders.each_ref().map(|(name, folder)| (*name, folder.as_str()));
     busy();
-    let runs = (0..RUNS).map(|_| measure(workspace)).collect::<Result<Vec<_>, _>>()?;
+    let runs = (0..RUNS).map(|_| TEST.run(workspace, &settings)).collect::<Result<Vec<_>, _>>()?;
     let numbers = |name| runs.iter().map(|run| run.number(name)).collect::<Result<Vec<_>, _>>();
     let mut missed = Vec::new();
-    println!("{:<58} {:>8} {:>8} {:>8}", "beside 2,900 idle connections", "least", "median", "most");
+    println!("{:<58} {:>8} {:>8} {:>8}", "beside 5,000 idle connections", "least", "median", "most");
     for (what, ours, theirs) in SPEEDS {
         let (ours, theirs) = (numbers(ours)?, numbers(theirs)?);
         let ratios = Vec::from_iter(ours.iter().zip(&theirs).map(|(ours, theirs)| ours / theirs));
@@ -34,12 +36,4 @@ pub fn run(workspace: &Workspace) -> Result<bool, ClusterError> {
     println!("{}", line("an idle connection outside the kernel, KiB", &numbers("idle-gateway")?));
     println!("{}", line("  in HAProxy", &numbers("idle-haproxy")?));
     Ok(missed.is_empty())
-}
-
-fn measure(workspace: &Workspace) -> Result<Measured, ClusterError> {
-    let mut test = cargo();
-    test.current_dir(&workspace.root).env("ORAMA_TEST_PACKAGES", setup::unpacked_folder(workspace));
-    test.args(["test", "--quiet", "--release", "--test", "gateway", "--"]);
-    test.args(["--exact", "--nocapture", "--ignored", TEST]);
-    Measured::of(&mut test, TEST)
 }

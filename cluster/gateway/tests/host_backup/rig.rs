@@ -172,7 +172,7 @@ impl Cluster {
     /// Kills the gateway if it runs, and starts it.
     pub fn serve(&mut self) {
         self.process = None;
-        let mut command = Command::new(env!("CARGO_BIN_EXE_orama-gateway"));
+        let mut command = Command::new(gateway_program());
         command.args(["serve", "--config"]).arg(self.path("gateway.toml")).stderr(Stdio::piped());
         let process = self.process.insert(Process(command.spawn().unwrap()));
         let mut log = BufReader::new(process.0.stderr.take().unwrap()).lines().map_while(Result::ok);
@@ -185,8 +185,7 @@ impl Cluster {
 
     /// Runs the CLI in the cluster's folder, with the owner's wallet.
     pub fn run(&self, line: &str) -> Output {
-        let mut command =
-            Command::new(Path::new(env!("CARGO_BIN_EXE_orama-gateway")).with_file_name("orama"));
+        let mut command = Command::new(gateway_program().with_file_name("orama"));
         command
             .arg("--json")
             .args(line.split(' '))
@@ -289,4 +288,8 @@ impl Cluster {
 pub fn status(backup: Value) -> Value {
     json!({ "state": "running", "healthy": true, "pid": 1, "restarts": 0, "uptime_seconds": 1, "reason": "",
         "seccomp": "enforce", "backup": backup })
+}
+
+fn gateway_program() -> PathBuf {
+    orama_testing::measured_program(env!("CARGO_BIN_EXE_orama-gateway"))
 }

@@ -1,5 +1,5 @@
 //! The measurements of `cargo xtask bench names`: the gateway's program beside HAProxy in TCP mode, each with
-//! nearly as many idle connections as a node holds.
+//! thousands of idle connections.
 //! The test makes a network namespace, so it needs root.
 
 use std::io::{Read as _, Write as _};
@@ -20,7 +20,7 @@ use super::{NAME, PORT, agent, hello, list, listing, raise_file_limit};
 use crate::harness::{Gateway, Setting};
 
 const MIB: usize = 1 << 20;
-const IDLE: usize = 2900;
+const IDLE: usize = 5000;
 const PROXIES: [(&str, u16); 2] = [("gateway", 443), ("haproxy", 444)];
 const NEAR: Ipv4Addr = Ipv4Addr::LOCALHOST;
 /// This address leads back to the machine itself, with a round trip of 50 ms.
@@ -120,13 +120,13 @@ fn commands(gateway: &Gateway, source: SocketAddr) -> [Command; 2] {
     let rules =
         format!("tcp-request inspect-delay 5s\ntcp-request content reject unless {{ req.ssl_sni {NAME} }}");
     let text = format!(
-        "global\nmaxconn 4000\nlisten app\nmode tcp\n{limits}bind :444\n{rules}\nserver a {source}\n"
+        "global\nmaxconn 6000\nlisten app\nmode tcp\n{limits}bind :444\n{rules}\nserver a {source}\n"
     );
     std::fs::write(&theirs, text).unwrap();
     let packages =
         PathBuf::from(std::env::var_os("ORAMA_TEST_PACKAGES").expect("set by `cargo xtask bench`"));
-    let mut commands =
-        [env!("CARGO_BIN_EXE_orama-gateway").into(), packages.join("usr/sbin/haproxy")].map(Command::new);
+    let program = orama_testing::measured_program(env!("CARGO_BIN_EXE_orama-gateway"));
+    let mut commands = [program, packages.join("usr/sbin/haproxy")].map(Command::new);
     commands[0].args(["serve", "--config"]).arg(ours);
     commands[1].env("LD_LIBRARY_PATH", packages.join("usr/lib/x86_64-linux-gnu")).arg("-f").arg(theirs);
     commands
