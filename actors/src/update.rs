@@ -1,6 +1,8 @@
-//! UpdateActor: keeps the operating system new. Finds releases at other nodes and at the update server, fetches what the
-//! running one does not have, and writes the standby slot. Never reboots by itself: who gives the order knows the cluster.
-//! What to do when is decided in `update/machine.rs`, which release in `update/select.rs`.
+//! UpdateActor keeps the operating system up to date. It finds releases on peers and on the update server,
+//! downloads what the running release lacks, and writes the standby slot. It reboots only on command, because
+//! the gateway or the operator knows whether the cluster can spare the node.
+//!
+//! `update/machine.rs` decides what to do when, and `update/select.rs` decides which release to install.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -56,21 +58,21 @@ pub use serve::{serve, serve_node};
 pub use source::{Source, client, get};
 pub use store::Store;
 
-/// How often the machine is asked whether something is due.
+/// How often the state machine gets a tick, on which it starts a check that is due.
 const TICK: Duration = Duration::from_secs(2);
 const NO_SIGNER: &str =
     "this image trusts no release signer: its agent.toml has neither [update] signers nor an [owner]";
 const ROOT_DAMAGED: &str = "the root file system has corrupt blocks, and no other release can boot; reading them fails. \
                             Install a newer release with `orama node update`, or replace the node";
-/// Between two looks at the sources.
+/// The default interval between two checks for a new release.
 pub const CHECK_EVERY: Duration = Duration::from_secs(3600);
 
-/// How long the alarm about a failed release stands. The status names it for longer.
+/// How long the alarm about a failed release stays raised. The update status reports the failure for longer.
 const ALARM_STANDS: Duration = Duration::from_secs(24 * 3600);
-/// A service that has run for so long is not in a crash loop, seconds.
+/// The uptime after which a service is assumed not to be in a crash loop.
 const STEADY_SECONDS: u64 = 600;
 
-/// Whom the actor speaks to.
+/// The actors that this one sends messages to, and the node's shared facts.
 #[derive(Clone)]
 pub struct Links {
     pub boot: Outlet<ShutDown>,
@@ -78,38 +80,38 @@ pub struct Links {
     pub facts: Facts,
 }
 
-/// From running to the first look at the sources.
+/// The delay between the node reaching the phase `Running` and its first check for a new release.
 pub const FIRST_CHECK: Duration = machine::FIRST_PAUSE;
 
 pub struct UpdateSettings {
-    /// Of a folder of releases.
+    /// The update server: the URL of a folder of releases. The cluster's settings can override it.
     pub url: Option<String>,
-    /// `None`: nobody signs releases for this image.
+    /// Who must sign a release. `None` means that the image trusts no signer, which disables updates.
     pub trust: Option<Trust>,
     pub arch: String,
-    /// Of what runs.
+    /// The version of the running release.
     pub version: String,
     pub root_hash: String,
-    /// The kernel's name of this boot.
+    /// The kernel's ID of the current boot.
     pub boot_id: String,
     pub volume_root: PathBuf,
     pub slots: Arc<dyn Slots>,
     pub check_every: Duration,
-    /// Of a release that is installed without an order.
+    /// How old a release must be before the node installs it without being asked to.
     pub minimum_age: Duration,
-    /// When the gateway may reboot the node for it.
+    /// The maintenance window, in which the gateway may reboot the node into a new release.
     pub window: Option<Window>,
 }
 
-/// Which releases are for this node.
+/// What decides whether a release is meant for this node: its channel, flavour and signers.
 #[derive(Clone)]
 struct Track {
-    /// Unless the settings name another.
+    /// The release channel to follow, unless the cluster's settings name another.
     channel: String,
     flavour: Option<String>,
-    /// The image's wallet.
+    /// The owner wallet that the image names.
     owner: Option<orama_wallet::Address>,
-    /// The image names no release signers.
+    /// Whether the owner signs releases, which is the case when the image names no release signers.
     owner_signs: bool,
 }
 
@@ -123,29 +125,30 @@ pub struct UpdateActor {
     open: Option<Open>,
 }
 
-/// While the volume is open.
+/// The state that exists only while the data volume is unlocked.
 struct Open {
     machine: Machine,
     store: Store,
     progress: Rc<RefCell<Progress>>,
     fetching_since: Instant,
     chosen: Option<Chosen>,
-    /// Complete, and without a boot entry.
+    /// The standby slot, once it holds a complete release that has no boot entry yet.
     ready: Option<Box<dyn StandbySlot>>,
     dropped: Dropped,
     job: Option<SpawnHandle>,
-    /// The settings' update server and channel: a change is checked at once.
+    /// The update server and channel from the cluster's settings. A change to either triggers a check at
+    /// once.
     source: (Option<String>, String),
 }
 
 impl Open {
-    /// Says which services the release in the standby slot would remove.
+    /// Returns a message that lists the services which the release in the standby slot would remove.
     fn loss(&self, facts: &Facts) -> Option<String> {
         self.dropped.describe(&self.machine.target()?.version, facts)
     }
 }
 
-/// An operator's or the gateway's word.
+/// An update command (check, apply, pause or resume) from an operator or the gateway.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), OrderRefused>")]
 pub struct Order {
@@ -170,22 +173,23 @@ pub enum OrderRefused {
 #[rtype(result = "UpdateStatus")]
 pub struct GetUpdate;
 
-/// The running release has been well for its time, and its boot entry is no longer counted.
+/// Sent when the running release has passed its trial and its boot counter has been removed.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct TrialPassed;
 
-/// Services that were not healthy when the running release was installed: it has nothing to prove with them.
+/// Asks which services were already unhealthy when the running release was installed. The release's trial
+/// does not require them to become healthy.
 #[derive(Debug, Message)]
 #[rtype(result = "Vec<String>")]
 pub struct GetSickBefore;
 
-/// [`GetSickBefore`], with those that must at least run.
+/// Like [`GetSickBefore`], but also returns which of those services must at least be running.
 #[derive(Debug, Message)]
 #[rtype(result = "Excused")]
 pub struct GetExcused;
 
-/// How the job goes.
+/// A progress event that the running install job sends to its actor.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 struct Happened(Event);
@@ -203,7 +207,7 @@ impl UpdateActor {
         }
     }
 
-    /// Sooner than [`FIRST_CHECK`].
+    /// Sets a shorter delay than [`FIRST_CHECK`] before the first check.
     pub fn first_check_after(self, first_check: Duration) -> Self {
         Self { first_check, ..self }
     }
@@ -218,13 +222,14 @@ impl UpdateActor {
         self
     }
 
-    /// Releases are signed by this wallet or its successors, in place of the settings' `trust`.
+    /// Makes this wallet, or its successors, the signer of releases in place of [`UpdateSettings::trust`].
     pub fn signed_by_owner(mut self, wallet: Option<orama_wallet::Address>) -> Self {
         self.track.owner_signs = wallet.is_some();
         self.owned_by(wallet)
     }
 
-    /// A wallet that leaves this owner no longer signs releases, even if the settings' `trust` names it.
+    /// Sets the owner wallet. A wallet that a succession removes from the owner can no longer sign releases,
+    /// even if [`UpdateSettings::trust`] names it.
     pub fn owned_by(mut self, wallet: Option<orama_wallet::Address>) -> Self {
         self.track.owner = wallet.or(self.track.owner);
         self
@@ -233,7 +238,8 @@ impl UpdateActor {
     fn tick(&mut self, context: &mut Context<Self>) {
         let node = self.links.facts.node();
         match &mut self.open {
-            // The volume is about to be closed: nothing of ours may be open in it. Services that start again do not close it.
+            // The volume is about to be closed, so this actor must have no file open in it. A restart of the
+            // services does not close the volume and does not match this arm.
             Some(open) if !node.phase.may_run_services() => {
                 if let Some(job) = open.job.take() {
                     context.cancel_future(job);
@@ -354,7 +360,8 @@ impl UpdateActor {
                     Err(failed.why)
                 }
             };
-            // A full volume, for instance: nothing is being fetched then.
+            // Storing the state failed, for example on a full volume. No download has started, so the machine
+            // is told that the installation failed.
             if let Err(why) = actor.happened(Event::Checked(found), context) {
                 drop(actor.happened(Event::Sealed(Err(why)), context));
             }
@@ -365,7 +372,7 @@ impl UpdateActor {
         let job = self.job();
         let Some(open) = &mut self.open else { return };
         let Some(chosen) = open.chosen.take() else { return };
-        // Closed before it is opened anew: the kernel gives the slot to one at a time.
+        // The standby slot is opened exclusively, so the old handle must be closed before the job opens it.
         (open.ready, open.dropped) = (None, Dropped::default());
         open.progress = Rc::default();
         open.fetching_since = orama_runtime::now();
@@ -385,7 +392,8 @@ impl UpdateActor {
         })));
     }
 
-    /// Not to be given up once it began.
+    /// Creates the boot entry for the ready release. This must not be interrupted, so it is not stored as the
+    /// cancellable `job`.
     fn arm(&mut self, context: &mut Context<Self>) {
         let ready = self.open.as_mut().and_then(|open| open.ready.take());
         let going_down = self.links.facts.going_down();
@@ -417,13 +425,15 @@ fn ran_steadily(service: &ServiceStatus) -> bool {
     (service.is_unready() || service.state == ServiceState::Stopping) && is_steady(service)
 }
 
-/// It is only on its way up, or is restarted on request, as for a new secret.
+/// Returns whether the service has not crashed: it is still starting, or its last restart was requested, for
+/// example to give it a new secret.
 fn has_not_failed(service: &ServiceStatus) -> bool {
     !matches!(service.state, ServiceState::Backoff | ServiceState::Failed | ServiceState::Refused)
         && service.last_restart.as_ref().is_none_or(|restart| restart.requested)
 }
 
-/// Not while a reshare or a sweep only waits for guardians: that can last for ever, even because of the running release.
+/// Returns whether a reshare is in progress. A reshare or sweep that only waits for guardians does not count:
+/// the wait can last for ever, and a bug in the running release may be its cause.
 fn is_resharing(facts: &Facts) -> bool {
     use CustodyState::{Settled, Sweeping, Waiting};
     facts.custody().is_some_and(|(custody, _)| !matches!(custody.state, Settled | Sweeping | Waiting))
@@ -453,14 +463,16 @@ impl Handler<Order> for UpdateActor {
         }
         let phase = self.links.facts.node().phase;
         let Some(open) = &mut self.open else { return Err(OrderRefused::NotOpen) };
-        // It must be known which services are well without the new release.
+        // The new release's trial needs to know which services were healthy before it, and that is known only
+        // in the phase `Running`.
         if order == UpdateOrder::Apply && phase != Phase::Running {
             return Err(OrderRefused::NotNow(format!("the node is {}", phase.name())));
         }
         if order == UpdateOrder::Apply && is_resharing(&self.links.facts) {
             return Err(OrderRefused::NotNow("the volume key is being reshared".into()));
         }
-        // The trial could not judge the release, and a broken one could be neither rolled back nor replaced.
+        // With a forked replica the trial could not judge the release, and a broken release could be neither
+        // rolled back nor replaced.
         if order == UpdateOrder::Apply && crate::service::replicas::has_fork(&self.links.facts) {
             let why = "a replica has forked; end the fork first (see docs/runbooks/restored-disk.md)";
             return Err(OrderRefused::NotNow(why.into()));
@@ -490,7 +502,8 @@ impl Handler<Order> for UpdateActor {
         }
         let done = self.carry_out(actions, context);
         if let Err(why) = &done {
-            // Whatever was begun with it.
+            // If the command started an apply, tell the machine that it failed. Other phases ignore this
+            // event.
             drop(self.happened(Event::Armed(Err(why.clone())), context));
         }
         done.map_err(OrderRefused::NotNow)

@@ -1,5 +1,5 @@
-//! Whole actors against real releases: one update server and twenty nodes, each at an address of its own on loopback. Only
-//! disks and WireGuard are stand-ins.
+//! Tests of whole update actors with real releases, an update server and up to twenty nodes, each on its own
+//! loopback address. Only the disks and WireGuard are fakes.
 
 use std::collections::HashSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -30,7 +30,7 @@ mod sources;
 
 const SALT: [u8; 2] = [0xab, 0xcd];
 
-/// Words that do not compress away; `line` is in their middle.
+/// Returns an incompressible root image with `line` in the middle, so that two images differ only there.
 fn root(line: &[u8]) -> Vec<u8> {
     let mut seed = 7_u32;
     let mut next = || {
@@ -56,12 +56,13 @@ fn publish(folder: &Path, version: &str, root: &[u8]) -> Hash {
     publish_for(folder, version, root, 0)
 }
 
-/// For nodes that run at least the release with this number.
+/// Publishes a release that only nodes with at least the sequence number `minimum` may install.
 fn publish_for(folder: &Path, version: &str, root: &[u8], minimum: u64) -> Hash {
     publish_by(folder, version, root, minimum, &[wallet()])
 }
 
-/// The last of these wallets signs the releases after it alone.
+/// Publishes a release that all `signers` sign. It names the last of them as the only signer of later
+/// releases.
 fn publish_by(folder: &Path, version: &str, root: &[u8], minimum: u64, signers: &[SecretKey]) -> Hash {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
     let plan = Plan {
@@ -92,7 +93,7 @@ fn trust() -> Trust {
     Trust { threshold: 1, signers: vec![wallet().public_key().address()] }
 }
 
-/// Any web server, which counts what it gives.
+/// A static web server that counts the bytes it serves.
 struct Server {
     url: String,
     given: Arc<AtomicU64>,
@@ -109,7 +110,7 @@ async fn file(path: web::Path<String>, shared: web::Data<(PathBuf, Arc<AtomicU64
     }
 }
 
-/// Redirects so many times, and then to the file.
+/// Answers with a chain of as many redirects as the path says, the last of which leads to the file.
 async fn moved(path: web::Path<(u8, String)>) -> HttpResponse {
     let location = match path.into_inner() {
         (0 | 1, file) => format!("/{file}"),
@@ -140,7 +141,7 @@ impl Console for Screen {
     fn line(&self, _: &str) {}
 }
 
-/// Everybody else has just been heard.
+/// A fake mesh in which every listed peer has just completed a handshake.
 struct Neighbours(Vec<Ipv4Addr>);
 
 impl Mesh for Neighbours {
@@ -191,7 +192,7 @@ impl Slots for Disk {
         16 << 20
     }
 
-    /// As a flashed image is until it is good.
+    /// A freshly flashed image is on trial until it is confirmed.
     fn on_trial(&self) -> bool {
         true
     }
@@ -271,7 +272,7 @@ struct Node {
 }
 
 impl Node {
-    /// A node that runs `old`, with these others around it.
+    /// Starts a node that runs the root image `old` and has `others` as its mesh peers.
     fn start(address: Ipv4Addr, others: Vec<Ipv4Addr>, old: &[u8], url: Option<String>) -> Self {
         Self::start_with(address, others, old, url, false)
     }
@@ -333,7 +334,7 @@ impl Node {
         Self { link, installed, facts, disk, volume }
     }
 
-    /// With release 1.1.0 in its standby slot.
+    /// Starts a node and waits until release 1.1.0 is ready in its standby slot.
     async fn with_release(address: Ipv4Addr) -> Self {
         let folder = tempfile::tempdir().unwrap();
         publish(folder.path(), "1.1.0", &root(b"another line"));
@@ -376,7 +377,7 @@ async fn twenty_nodes_take_most_of_a_release_from_each_other() {
     });
     let nodes: Vec<Node> = nodes.collect();
     let (mut fetched, mut sources) = (0, HashSet::new());
-    // One looks first, then a few, then all others.
+    // The nodes update in three waves: one node, then four, then the rest.
     for group in [&nodes[..1], &nodes[1..5], &nodes[5..]] {
         for node in group {
             node.order(UpdateOrder::Check).await;
@@ -404,7 +405,7 @@ async fn a_node_that_slept_takes_the_releases_between() {
     let old = root(b"one line");
     publish(folder.path(), "1.0.0", &old);
     publish(folder.path(), "1.1.0", &root(b"another line"));
-    // Each needs the one before it.
+    // Each of these releases requires the one before it.
     for release in 2..=12 {
         publish_for(folder.path(), &format!("1.{release}.0"), &[release; 8192], release.into());
     }
@@ -416,7 +417,8 @@ async fn a_node_that_slept_takes_the_releases_between() {
     assert_eq!(status.target.map(|release| release.version).as_deref(), Some("1.1.0"));
 }
 
-/// The newest is signed by people whom the node does not know, and a neighbour has only what it runs.
+/// The node does not know the newest release's signers, and its peer offers only the release that it already
+/// runs.
 #[actix::test]
 async fn a_change_of_signers_reaches_a_node_that_missed_it() {
     let folder = tempfile::tempdir().unwrap();
@@ -470,7 +472,7 @@ impl Handler<Tick> for UpdateActor {
     }
 }
 
-/// An order to start all services takes the node out of `running` for a moment.
+/// A command to start all services takes the node out of the phase `running` for a moment.
 #[actix::test]
 async fn what_is_ready_stays_until_the_volume_is_closed() {
     let [own] = addresses(6, 1)[..] else { panic!("one") };
@@ -482,7 +484,8 @@ async fn what_is_ready_stays_until_the_volume_is_closed() {
     node.wait(|status| status.why.as_deref() == Some("the volume is not open yet")).await;
 }
 
-/// The running release may be why no reshare succeeds, and fetching its fix has overwritten the rollback target.
+/// A waiting reshare must not block the update: the running release may be why it cannot finish, and
+/// downloading the fix has already overwritten the rollback target.
 #[actix::test]
 async fn only_a_reshare_in_progress_keeps_a_node_from_its_update() {
     for (own, waits) in addresses(18, 2).into_iter().zip(["waiting", "sweeping"]) {

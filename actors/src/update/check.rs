@@ -1,5 +1,5 @@
-//! A check for releases: asks peers and the update server, and follows the chain of releases back when the newest cannot
-//! be installed directly. `select.rs` judges the offers.
+//! A check for new releases. It asks peers and the update server, and follows the chain of releases backwards
+//! when the newest cannot be installed directly. `select.rs` judges the offers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,18 +16,20 @@ use super::source::{self, Offer, Source};
 use super::store::Store;
 use crate::describe;
 
-/// How far back a release is looked for that this node can take: years, where one comes out every week.
+/// How many releases the search goes back to find an installable one. With weekly releases this covers years.
 const STEPS_MAX: usize = 256;
-/// For all these steps. A quarter of the time between two looks, in which nothing else is looked for.
+/// The time limit of the whole backward search. No other check runs meanwhile, so it is only a quarter of the
+/// default interval between checks.
 const STEPS_LIMIT: Duration = Duration::from_secs(900);
-/// The same where it is only looked for behind offers that are signed by strangers.
+/// The shorter limit that applies when a source has already given a usable answer, and the search only
+/// follows other offers, such as those with unknown signers, in case they lead to a newer release.
 const STEPS_LIMIT_BY_CHANCE: Duration = Duration::from_secs(60);
 
 pub type Checked = (Found, Option<Chosen>);
 
 pub struct CheckFailed {
     pub why: String,
-    /// No source offered anything, and this is the update server's error.
+    /// Whether `why` is the update server's error, which is reported when no source offered anything.
     pub is_server: bool,
 }
 
@@ -42,7 +44,7 @@ struct Search<'a> {
     here: &'a Here<'a>,
     memory: &'a Memory,
     look: &'a Look,
-    /// The releases before may have the same problem.
+    /// The problems that were already logged. Earlier releases in the chain often repeat them.
     logged: BTreeSet<String>,
 }
 
@@ -77,7 +79,8 @@ impl Job {
             join_all(sources.iter().map(|source| source.offer(&client, &settings.arch, version))).await
         };
         let answers = ask(look.version.as_deref()).await;
-        // The running release may have been renewed, which gives it a higher number.
+        // Look up the running release's sequence number if it is unknown or seems too low for an offer. The
+        // release may have been renewed (signed again), which gives it a higher number.
         let mut manifests = answers.iter().flatten().flatten().flat_map(|offer| select::accept(&here, offer));
         let is_behind = manifests.any(|manifest| select::needs_another(memory, &manifest));
         let (mut memory, mut running) = (memory.clone(), None);
@@ -95,7 +98,7 @@ impl Job {
                     server = Some(verdict(url, &answer, &here, look));
                     unreachable = answer.as_ref().err().cloned();
                 }
-                // A host of the cluster that is no node, or a node that does not run yet.
+                // This is normal for a mesh host that is not a node, and for a node that is not running yet.
                 (Err(why), Source::Node { .. }) => tracing::debug!("update: {why}"),
                 (Ok(_), Source::Node { .. }) => {}
             }
@@ -106,7 +109,8 @@ impl Job {
         }
         let search = Search { client: &client, here: &here, memory: &memory, look, logged: BTreeSet::new() };
         let (found, chosen) = search.run(offers).await;
-        // Its newest may be signed by people whom an earlier release introduces.
+        // A server that offers an installable release works, even if its newest release was rejected. That
+        // one may have signers whom an earlier release introduces.
         let serves = |chosen: &Chosen| chosen.offers.iter().any(|offer| !offer.pieces.is_node);
         if is_installable(&found) && chosen.as_ref().is_some_and(serves) {
             server = Some(Ok(()));
@@ -119,7 +123,8 @@ impl Job {
         Ok((Found { running, server, ..found }, chosen))
     }
 
-    /// A node that was flashed with a release can serve it too, once it has the manifest and one recipe.
+    /// Stores the manifest and one recipe of the running release if the store is empty. With them a node that
+    /// was flashed with the release, and never downloaded it, can serve it to peers.
     async fn keep_if_running(&self, client: &awc::Client, chosen: &Chosen) -> Result<(), String> {
         let (store, offer) = (Store::at(&self.settings.volume_root), &chosen.offers[0]);
         let is_running = |root: &Hash| root.to_string() == self.settings.root_hash;
@@ -136,7 +141,8 @@ impl Job {
     }
 }
 
-/// Whether updates can come from the server. A server may lack a release that an operator names.
+/// Checks whether the update server's answer shows it to be usable. It is not an error if the server lacks a
+/// specific version that an operator asked for.
 fn verdict(
     url: &str,
     answer: &Result<Option<Offer>, String>,
@@ -156,20 +162,21 @@ fn is_installable(found: &Found) -> bool {
 }
 
 impl Search<'_> {
-    /// When the newest is for others only, because one must be installed before it or because other people sign now, the
-    /// one before it is asked for, and so on.
+    /// Returns the newest installable release. If the newest offer needs an intermediate release first, or
+    /// has signers whom this node does not trust yet, the search tries its predecessor, and so on.
     async fn run(mut self, mut offers: Vec<(&Source, Offer)>) -> Checked {
         let (first, begun) = (self.judge(&offers), orama_runtime::now());
         if self.look.version.is_some() || is_installable(&first.0) {
             return first;
         }
-        // What another source says stands, unless something better is found behind an offer that is not for this node.
+        // If a source has already given a usable answer, that answer is kept unless the search finds an
+        // installable release behind one of the other offers.
         let stands = self.ends_chain(&first);
         let limit = if stands { STEPS_LIMIT_BY_CHANCE } else { STEPS_LIMIT };
         for _ in 0..STEPS_MAX {
             let leads_on = |(_, offer): &(_, Offer)| select::leads_on(self.here, self.memory, offer);
             let (on, others) = offers.into_iter().partition::<Vec<_>, _>(leads_on);
-            // One of them may be what the newest needs first.
+            // An offer that is not followed further may be the intermediate release that the newest needs.
             let checked = self.judge(&others);
             if is_installable(&checked.0) {
                 return checked;

@@ -1,5 +1,6 @@
-//! A release as plain chunks from the slots of other nodes. A peer stores only the pieces of the delta that it needed
-//! itself, but its slot has all of the release. Every recipe names the same chunks, so any of them verifies what arrives.
+//! Copies a release as plain chunks from the slots of other nodes. A peer stores only the pieces of the delta
+//! that it needed itself, but its slot holds the whole release. All recipes of a release list the same chunk
+//! hashes, so any of them can verify what arrives.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -13,7 +14,8 @@ use super::store::Store;
 use super::swarm::tally;
 use crate::ports::{Slots, StandbySlot};
 
-/// One chunk of the release with this manifest, if the node has both.
+/// Reads one chunk of a release from this node's slots. Returns `None` unless the node has both the manifest
+/// with this hash and the release's content.
 pub fn read(store: &Store, slots: &dyn Slots, manifest: &Hash, index: usize) -> Option<Vec<u8>> {
     let manifest = Manifest::parse(&store.get(manifest)?).ok()?;
     let place = Some(manifest.layout().chunk(index)).filter(|place| !place.is_empty())?;
@@ -38,7 +40,7 @@ pub fn put(standby: &dyn StandbySlot, chunk: &[u8], at: u64) -> Result<(), Strin
     standby.write_all_at(chunk, at).map_err(|error| format!("cannot write the standby slot: {error}"))
 }
 
-/// The peers that have given every chunk that they were asked for.
+/// A chunk download. A peer is removed from `peers` as soon as it fails to deliver a chunk.
 pub struct Chunks<'a> {
     pub client: &'a awc::Client,
     pub peers: Vec<Source>,
@@ -48,7 +50,8 @@ pub struct Chunks<'a> {
 }
 
 impl Chunks<'_> {
-    /// Fails before the standby slot is touched if no peer has the release.
+    /// Writes the release into the standby slot. The first chunk is fetched before the slot is opened, so the
+    /// slot stays untouched if no peer has the release.
     pub async fn write(
         mut self,
         manifest: &Manifest,
@@ -82,7 +85,7 @@ impl Chunks<'_> {
         Ok(standby)
     }
 
-    /// The peers take turns.
+    /// Fetches one chunk and verifies its hash. Requests are spread over the peers round-robin.
     async fn fetch(&mut self, index: usize, makes: &Hash, place: &Range<u64>) -> Result<Vec<u8>, String> {
         let bytes = place.end - place.start;
         while !self.peers.is_empty() {

@@ -27,7 +27,7 @@ impl Dropped {
         Self { services, is_accepted: false }
     }
 
-    /// Says what the release would remove from this node now, and how to go on.
+    /// Returns a message that lists the services this node would lose, and tells the operator how to proceed.
     pub fn describe(&self, version: &str, facts: &Facts) -> Option<String> {
         let running = self.services.iter().filter(|name| facts.runs_here(name)).cloned();
         let names = running.reduce(|all, next| format!("{all}, {next}"))?;

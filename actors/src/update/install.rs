@@ -1,5 +1,5 @@
-//! Brings a release into the standby slot. Fetching is done by the swarm, or chunk by chunk from peers; disks are read and
-//! written on a thread of their own, which ends at the next chunk when the job is dropped.
+//! Writes a release into the standby slot, from pieces that the swarm downloads or chunk by chunk from peers.
+//! Disk I/O runs on a blocking thread, which stops at the next chunk when the job is dropped.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -23,9 +23,9 @@ use crate::describe;
 use crate::ports::StandbySlot;
 use crate::wg::GetWireguard;
 
-/// Nodes that are asked for releases and pieces: enough of a large cluster.
+/// The most peers that are asked for releases and pieces. A sample is enough in a large cluster.
 const NODES_MAX: usize = 16;
-/// What stays free in the volume for the services, bytes.
+/// The space that a download must leave free in the volume for the services.
 const SPARE_BYTES: u64 = 64 << 20;
 const COUNT_EVERY: Duration = Duration::from_millis(500);
 
@@ -58,7 +58,7 @@ impl Download<'_> {
         Recipe::parse(&recipe, &self.chosen.manifest.layout()).map_err(|error| describe(&error))
     }
 
-    /// Whether a server or the peers have every piece of this recipe.
+    /// Returns whether every piece of this recipe is available, from an update server or from peers.
     async fn can_follow(&self, file: &RecipeFile) -> bool {
         if self.chosen.offers.iter().any(|offer| !offer.pieces.is_node) {
             return true;
@@ -70,7 +70,7 @@ impl Download<'_> {
         self.swarm.are_at_hand(recipe.steps.iter().filter_map(|step| step.piece())).await
     }
 
-    /// What is left of other releases makes room, and from here on others can have what is here.
+    /// Deletes the pieces of other releases to make room, and starts offering this release to peers.
     fn announce(&self, file: &RecipeFile, pieces: impl Iterator<Item = Hash>) -> Result<(), String> {
         let offer = &self.chosen.offers[0];
         let kept: BTreeSet<Hash> = pieces.chain([file.sha256, offer.latest.sha256]).collect();
@@ -82,17 +82,18 @@ impl Download<'_> {
 }
 
 impl Job {
-    /// Other members of the mesh that are alive.
+    /// Returns up to [`NODES_MAX`] mesh peers that have had a recent WireGuard handshake.
     pub async fn nodes(&self) -> Vec<Source> {
         let Ok(Ok(status)) = self.links.wg.ask(GetWireguard).await else { return vec![] };
         let mut heard: Vec<Ipv4Addr> = heard(&status).into_iter().collect();
-        // Not always the same ones, where there are many.
+        // Shuffle with a per-node salt, so that the nodes of a large cluster do not all pick the same peers.
         heard.sort_by_key(|address| u64::from(u32::from(*address)).wrapping_mul(salt() | 1));
         let source = |address: Ipv4Addr| Source::Node { name: node_id(address), address };
         heard.into_iter().take(NODES_MAX).map(source).collect()
     }
 
-    /// Fetches and writes the release and reads it back. `written` is called between the two.
+    /// Downloads the release, writes it to the standby slot and reads it back to verify it. `written` is
+    /// called just before the read-back.
     pub async fn install(
         &self,
         chosen: Chosen,
@@ -154,7 +155,7 @@ impl Job {
         Err("no peer has the release".into())
     }
 
-    /// Fetches what one recipe needs, and carries it out.
+    /// Downloads the pieces that one recipe needs, and builds the release from them in the standby slot.
     async fn write(
         &self,
         download: &Download<'_>,
@@ -181,7 +182,8 @@ impl Job {
             let standby = slots.standby(&manifest).map_err(|error| error.to_string())?;
             let running = slots.running().map_err(|error| error.to_string())?;
             for (index, step) in recipe.steps.iter().enumerate() {
-                // Dropped with the job: the volume is about to be closed, or an operator said stop.
+                // The counter is dropped when the job is cancelled, because the volume is about to be closed
+                // or an operator paused updates.
                 let Some(count) = count.upgrade() else { return Err("the download was cancelled".into()) };
                 let place = layout.chunk(index);
                 if !chunks::holds(&*standby, &place, &step.makes)? {
@@ -219,7 +221,7 @@ fn room_for(bytes: u64, volume_root: &std::path::Path) -> Result<(), String> {
     Err(format!("the release needs {needed} MiB in the volume, where {free} are free"))
 }
 
-/// A number of this node's own, the same as long as it runs.
+/// Returns a random number that stays the same for the life of this process.
 fn salt() -> u64 {
     static SALT: std::sync::OnceLock<u64> = std::sync::OnceLock::new();
     *SALT.get_or_init(|| u64::from(orama_runtime::jitter()) << 32 | u64::from(orama_runtime::jitter()))

@@ -1,5 +1,5 @@
-//! The life of an update as a pure machine. Reads no clock, opens no file; what must survive a reboot is in [`Memory`],
-//! which the shell stores whenever it is asked to.
+//! The update state machine. It reads no clock and opens no file. What must survive a reboot is in
+//! [`Memory`], which the actor stores on each [`Action::Remember`].
 
 use std::time::Duration;
 
@@ -12,22 +12,25 @@ mod rollback;
 
 pub use rollback::Excused;
 
-/// After a failure; doubled for each further one, up to the usual time between two looks.
+/// The delay before a retry after the first failure. It doubles with each further failure, up to the normal
+/// interval between checks.
 pub const FIRST_PAUSE: Duration = Duration::from_secs(60);
-/// Between two checks of an unhealthy node, whose cure may be a newer release.
+/// The interval between checks while a service is unhealthy, since a newer release may fix it.
 const UNHEALTHY_EVERY: Duration = Duration::from_secs(300);
-/// An update server that fails for so long has no passing outage.
+/// How long the update server must fail before its outage is reported as lasting.
 const LASTING: Duration = Duration::from_secs(1800);
-/// Failed releases that are remembered. Older ones are below the floor by then, or may be tried again.
+/// How many failed releases are remembered. An older one is either below [`Memory::floor`] by then, or may be
+/// tried again.
 const GIVEN_UP_MAX: usize = 8;
 
 /// ```text
-///  Idle ──its time has come, or an order──► Checking ──a newer release──► Fetching ──► Verifying ──► Ready ──apply──► Applying
-///   ▲ ▲                                        │ nothing new                 │             │          │ ▲                │
-///   │ └────────────────────────────────────────┴──────────failed, paused─────┴─────────────┘          └─┘ looks on    reboot
-///   └──────────── well for a minute: good ──────────── or it does not, and the old one says why: given up ─────────── Trial
+///  Idle ─timer or command─► Checking ─newer release─► Fetching ─► Verifying ─► Ready ─apply─► Applying
+///   ▲ ▲                        │ nothing new             │            │                          │
+///   │ └────────────────────────┴───failed or paused──────┴────────────┘                          │ reboot
+///   └─────────── trial passed, or the old release boots again and records the failure ──────── Trial
 /// ```
-/// What is ready has no boot entry: until somebody orders it, every reboot and every power cut leads to what runs.
+/// Checks continue in `Ready`. A ready release has no boot entry until the apply command, so until then
+/// every reboot or power cut boots the running release again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     Idle,
@@ -35,10 +38,10 @@ pub enum Phase {
     Fetching,
     Verifying,
     Ready,
-    /// It gets its boot entry, and then the node reboots.
+    /// The new release's boot entry is being written, and then the node reboots.
     Applying,
     Trial,
-    /// The other slot is verified and made the one that boots, and then the node reboots.
+    /// The other slot is being verified and made the boot default, and then the node reboots.
     RollingBack,
 }
 
@@ -51,68 +54,68 @@ pub struct Candidate {
     pub published: u64,
 }
 
-/// What runs, when the volume opens.
+/// The running release and its boot state at the time when the volume is unlocked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Running {
     pub version: String,
     pub root_hash: String,
     pub boot_id: String,
-    /// The boot loader still counts the tries of what runs.
+    /// Whether the running release's boot entry still has a boot counter.
     pub on_trial: bool,
-    /// Boots of what is in the standby slot, with how they ended.
+    /// The recorded boots of the release in the standby slot, and how each ended.
     pub standby_boots: Vec<FailedBoot>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     Tick,
-    /// What the sources offer, judged: the newest, and whether it is to be installed.
+    /// A check for releases has finished.
     Checked(Result<Found, String>),
-    /// Every piece is there and written; the slot is being read back.
+    /// The whole release is written to the standby slot, and the read-back has begun.
     Written,
-    /// The standby slot is complete, or why not.
+    /// The release in the standby slot has been verified, or the installation has failed.
     Sealed(Result<(), String>),
-    /// It has its boot entry, or why not.
+    /// The new release's boot entry has been written, or writing it has failed.
     Armed(Result<(), String>),
-    /// What runs has been well for its time.
+    /// The running release has passed its trial.
     Good,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     pub newest: Option<Candidate>,
-    /// Why the newest is not installed; `None`: it is, when there is one.
+    /// Why `newest` will not be installed. `None` if nothing speaks against it.
     pub passed_over: Option<String>,
-    /// The number of the release that runs, when it was not known before and a signed manifest says so.
+    /// The running release's sequence number, if this check looked it up and found it in a signed manifest.
     pub running: Option<u64>,
-    /// How the update server answered, whatever the peers offer. `None`: there is none.
+    /// Whether the update server worked, regardless of what peers offer. `None` if no server is configured.
     pub server: Option<Result<(), String>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Store the memory before anything else is done.
+    /// Store [`Memory`] on disk before any later action is carried out.
     Remember,
-    /// Ask all sources.
+    /// Ask the peers and the update server for releases, then send [`Event::Checked`].
     Check(Look),
-    /// Fetch and write; then [`Event::Written`] and [`Event::Sealed`].
+    /// Download the release into the standby slot, and send [`Event::Written`] and [`Event::Sealed`].
     Install(Candidate),
-    /// Give what is ready its boot entry; then [`Event::Armed`].
+    /// Create the boot entry for the ready release, then send [`Event::Armed`].
     Arm,
-    /// Stop fetching. What was fetched stays.
+    /// Cancel the running check or download. The pieces that were already downloaded are kept.
     Abandon,
     Reboot(String),
-    /// For the console and the log.
+    /// Write a line to the console and the log.
     Tell(String),
     Alarm(String),
 }
 
-/// What is looked for.
+/// The parameters of one check for releases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Look {
-    /// Only this one.
+    /// Accept only this version. `None` asks for the newest release.
     pub version: Option<String>,
-    /// By a person, who need not wait until it is old enough.
+    /// Whether a command requested the check. A requested check ignores the minimum age of releases.
     pub ordered: bool,
 }
 
@@ -137,9 +140,9 @@ pub enum Denied {
 pub struct Machine {
     pub memory: Memory,
     phase: Phase,
-    /// The target is complete in the standby slot.
+    /// Whether `target` is completely written to the standby slot and verified.
     sealed: bool,
-    /// The look that goes on, or the last one.
+    /// The parameters of the current check, or of the last one.
     look: Look,
     boot_id: String,
     every: Duration,
@@ -151,12 +154,13 @@ pub struct Machine {
     checked: Option<Duration>,
     server: Option<ServerStatus>,
     server_fails_since: Option<Duration>,
-    /// What was unhealthy before the release that this node has left.
+    /// The services that were already unhealthy before the release from which this node rolled back.
     sick_before_rollback: Vec<String>,
 }
 
 impl Machine {
-    /// The volume is open: finds out what became of the last update. `every`: between two looks at the sources.
+    /// Creates the machine after the volume is unlocked, and works out how the last update or rollback ended.
+    /// `every` is the interval between checks for releases.
     pub fn open(memory: Memory, running: Running, every: Duration, now: Duration) -> (Self, Vec<Action>) {
         let mut machine = Self {
             memory,
@@ -180,7 +184,7 @@ impl Machine {
         (machine, actions)
     }
 
-    /// Looks at the sources no later than this.
+    /// Schedules the next check for `latest`, unless one is due earlier.
     pub fn look_by(&mut self, latest: Duration) {
         self.due = self.due.min(latest);
     }
@@ -192,7 +196,8 @@ impl Machine {
         }
     }
 
-    /// At the start of a check. Each channel has its own sequence numbers, and a release of another one is not ready.
+    /// Switches to `channel` at the start of a check. Each channel has its own sequence numbers, so a switch
+    /// resets those that were remembered, and discards a ready release of the old channel.
     pub fn follow(&mut self, channel: &str) {
         if self.memory.channel.as_deref().unwrap_or(DEFAULT_CHANNEL) != channel {
             self.memory.channel = Some(channel.to_owned());
@@ -211,12 +216,14 @@ impl Machine {
             return if running.on_trial { vec![told] } else { self.good() };
         }
         if installed.boot_id == running.boot_id {
-            // Only this actor began anew, while the release was applied. If the node does not reboot, it is found again.
+            // The node has not rebooted: only this actor restarted while the release was being applied. If no
+            // reboot follows, the next check finds the release again.
             return vec![];
         }
         self.memory.installed = None;
         if running.standby_boots.is_empty() || self.is_rolled_back_by_owner(&release.version) {
-            // The power went before it had its boot entry, and it is simply done again; or its trial did not fail.
+            // The release is not to blame: either the power failed before its boot entry was written, and it
+            // will be installed again, or the owner rolled it back.
             return vec![Action::Remember];
         }
         let last = running.standby_boots.last().map_or("kernel", |boot| boot.phase.as_str());
@@ -246,7 +253,7 @@ impl Machine {
                 self.phase = Phase::Verifying;
                 vec![]
             }
-            // The news that it was written may come later than this.
+            // `Sealed` can overtake `Written`, so it is accepted in `Fetching` too.
             (Event::Sealed(Ok(())), Phase::Fetching | Phase::Verifying) => {
                 (self.phase, self.sealed, self.failures) = (Phase::Ready, true, 0);
                 vec![Action::Tell(format!("release {} is ready", self.target_version()))]
@@ -259,19 +266,19 @@ impl Machine {
                 let text = format!("cannot install release {}: {why}", self.target_version());
                 (self.phase, self.sealed, self.target) = (Phase::Idle, false, None);
                 self.memory.installed = None;
-                // Whoever waits for an ordered look waits for the next one.
+                // Report no completed check, so that a client which requested one waits for the next.
                 self.checked = None;
                 self.failed(why, now);
                 vec![Action::Remember, Action::Tell(text)]
             }
             (Event::Good, Phase::Trial) => self.good(),
-            // The rollback may still be refused.
+            // The trial passed during a rollback. Record that, since the rollback may still be refused.
             (Event::Good, Phase::RollingBack) => {
                 let actions = self.good();
                 self.phase = Phase::RollingBack;
                 actions
             }
-            // Late news of what was abandoned, and ticks while something goes on.
+            // Ignore late results of cancelled jobs, and ticks when no check can start.
             (
                 Event::Tick
                 | Event::Checked(_)
@@ -291,7 +298,7 @@ impl Machine {
         }
     }
 
-    /// What an operator or the gateway wants. Two equal orders are one.
+    /// Handles a command from an operator or the gateway. Repeating a command in progress has no effect.
     pub fn order(&mut self, order: UpdateOrder, version: Option<String>) -> Result<Vec<Action>, Denied> {
         let phase = self.phase;
         match (order, phase) {
@@ -322,7 +329,8 @@ impl Machine {
                 if let Some(version) = &version {
                     self.memory.given_up.retain(|failed| failed.release.version != *version);
                 }
-                // A look that nobody ordered, or for another release, does not answer this order.
+                // A running check that is periodic, or for another version, does not satisfy this command, so
+                // it is cancelled and replaced.
                 let mut actions = if phase == Phase::Checking { vec![Action::Abandon] } else { vec![] };
                 actions.extend(self.check(Look { version, ordered: true }));
                 Ok(actions)
@@ -358,7 +366,7 @@ impl Machine {
         }
     }
 
-    /// To where nothing goes on: with what is ready, or without anything.
+    /// Returns to `Ready` if the standby slot holds a verified release, and otherwise to `Idle`.
     fn rest(&mut self) {
         self.phase = if self.sealed { Phase::Ready } else { Phase::Idle };
         self.target = self.target.take().filter(|_| self.sealed);
@@ -369,7 +377,8 @@ impl Machine {
         vec![Action::Check(look)]
     }
 
-    /// Remembered first: whatever boots next, it is known what it was to be.
+    /// Starts applying the ready release. It is recorded before its boot entry is written, so that whichever
+    /// release boots next can tell whether the update succeeded.
     fn apply(&mut self) -> Vec<Action> {
         self.phase = Phase::Applying;
         self.memory.installed = self.target.as_ref().map(|target| Installed {
@@ -397,7 +406,7 @@ impl Machine {
         self.why = passed_over;
         let known = self.memory.floor;
         self.memory.floor = known.max(running.unwrap_or(0));
-        // What is ready gives way to what is newer, or to what somebody names.
+        // A ready release is replaced only by a newer one, or by a version that an operator named.
         let replaces = |newest: &Release| match &self.target {
             Some(ready) if self.look.version.is_some() => ready.release != *newest,
             Some(ready) => ready.release.sequence < newest.sequence,
@@ -418,7 +427,7 @@ impl Machine {
         vec![Action::Remember, Action::Tell(text), Action::Install(candidate)]
     }
 
-    /// Also for a check that failed as a whole.
+    /// Records whether the update server worked. The actor also calls this when the whole check has failed.
     pub fn note_server(&mut self, answer: Option<Result<(), String>>, now: Duration) {
         let was_lasting = self.server.as_ref().is_some_and(|server| server.lasting);
         let fails = matches!(answer, Some(Err(_)));
@@ -442,7 +451,7 @@ impl Machine {
         vec![Action::Remember, Action::Tell(text)]
     }
 
-    /// The next try comes later and later.
+    /// Records a failure and schedules the next check with exponential back-off.
     fn failed(&mut self, why: String, now: Duration) {
         self.due = now + orama_failure::pause(FIRST_PAUSE, self.every, self.failures);
         self.failures = self.failures.saturating_add(1);
@@ -455,10 +464,11 @@ impl Machine {
 
     pub fn state(&self) -> UpdateState {
         match self.phase {
-            // A gateway reboots whoever is ready.
+            // A paused node must not report `Ready`, because the gateway reboots nodes that are ready.
             Phase::Idle | Phase::Ready if self.memory.paused => UpdateState::Paused,
             Phase::Idle | Phase::RollingBack => UpdateState::Idle,
-            // Whoever ordered the look wants what it finds, not what was ready before.
+            // A periodic check keeps reporting the ready release. A requested check does not, because the
+            // requester wants its result and not the release that was ready before.
             Phase::Checking if self.sealed && !self.look.ordered => UpdateState::Ready,
             Phase::Checking => UpdateState::Checking,
             Phase::Fetching => UpdateState::Fetching,

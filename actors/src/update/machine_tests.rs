@@ -1,4 +1,4 @@
-//! The machine in simulated time: each step of an update, and what any reboot makes of it.
+//! Tests of the update state machine in simulated time: each step of an update, and a reboot at any point.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ fn opened(memory: Memory, running: Running) -> (Machine, Vec<Action>) {
     Machine::open(memory, running, HOUR, at(0))
 }
 
-/// Complete in the standby slot.
+/// Drives the machine until release `sequence` is ready in the standby slot.
 fn ready(machine: &mut Machine, sequence: u64) {
     machine.order(UpdateOrder::Check, None).unwrap();
     let actions = machine.step(found(sequence), at(10));
@@ -51,7 +51,7 @@ fn ready(machine: &mut Machine, sequence: u64) {
     assert_eq!((machine.state(), &machine.memory.installed), (UpdateState::Ready, &None));
 }
 
-/// With its boot entry, and on the way down.
+/// Drives the machine until release `sequence` has its boot entry and the node is about to reboot.
 fn applied(machine: &mut Machine, sequence: u64) {
     ready(machine, sequence);
     assert_eq!(machine.order(UpdateOrder::Apply, None), Ok(vec![Action::Remember, Action::Arm]));
@@ -73,7 +73,7 @@ fn a_release_is_found_installed_tried_and_good() {
     machine.step(Event::Written, at(70));
     machine.step(Event::Sealed(Ok(())), at(71));
     assert_eq!(machine.state(), UpdateState::Ready);
-    // Remembered before it has its entry.
+    // The release is recorded before its boot entry is written.
     assert_eq!(machine.order(UpdateOrder::Apply, None), Ok(vec![Action::Remember, Action::Arm]));
     assert_eq!(machine.order(UpdateOrder::Apply, None), Ok(vec![]));
     let armed = machine.step(Event::Armed(Ok(())), at(72));
@@ -95,7 +95,7 @@ fn what_is_ready_runs_by_order_only() {
     assert_eq!(other, Err(Denied::Another("1.2.0".into())));
     machine.order(UpdateOrder::Pause, None).unwrap();
     assert_eq!(machine.state(), UpdateState::Paused, "no gateway reboots it");
-    // The power goes: nothing leads to the standby slot, and what is there is found again.
+    // After a power cut the standby slot has no boot entry, and the next check finds the release again.
     let (mut machine, actions) = opened(machine.memory.clone(), running(1, 2, false));
     assert_eq!((machine.state(), actions), (UpdateState::Paused, vec![]));
     machine.order(UpdateOrder::Resume, None).unwrap();
@@ -121,7 +121,7 @@ fn a_release_that_failed_is_told_with_its_boots_and_not_tried_again_by_itself() 
     assert!(text.contains("1.2.0 failed in 3 boots") && text.contains("phase unlocking"), "{text}");
     assert_eq!(machine.memory.given_up[0].boots, boots);
     assert_eq!(machine.memory.floor, 0, "nothing newer was good");
-    // The order names it: then it is.
+    // A command that names the failed release allows it to be tried again.
     machine.order(UpdateOrder::Check, Some("1.2.0".into())).unwrap();
     assert_eq!(machine.memory.given_up, []);
 }
@@ -172,7 +172,7 @@ fn failures_are_told_and_tried_again_more_and_more_seldom() {
 fn what_is_ready_gives_way_to_what_is_newer_or_named() {
     let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
     ready(&mut machine, 3);
-    // By itself: what was stopped may have been mended.
+    // Periodic checks continue while a release is ready, since a halted release may have been fixed.
     assert_eq!(machine.step(Event::Tick, at(10) + HOUR), [Action::Check(BY_ITSELF)]);
     assert_eq!(machine.state(), UpdateState::Ready, "who reboots it need not wait");
     for seen in [found(3), found(2), Event::Checked(Err("no route".into()))] {
@@ -209,7 +209,7 @@ fn who_orders_a_look_does_not_get_what_was_ready_before() {
     machine.step(Event::Tick, at(10) + HOUR);
     let named = Some("1.2.0".to_owned());
     let look = |version: &Option<String>| Action::Check(Look { version: version.clone(), ordered: true });
-    // Also when the node was looking by itself, or for somebody else.
+    // A requested check replaces a periodic check, and also a requested one for another version.
     for version in [None, named.clone()] {
         let actions = machine.order(UpdateOrder::Check, version.clone());
         assert_eq!(actions, Ok(vec![Action::Abandon, look(&version)]));
@@ -224,13 +224,14 @@ fn who_orders_a_look_does_not_get_what_was_ready_before() {
     assert_eq!(other, Err(Denied::Installing("1.2.0".into())));
     machine.step(Event::Sealed(Ok(())), at(60));
     assert_eq!((machine.state(), &*machine.target().unwrap().version), (UpdateState::Ready, "1.2.0"));
-    // Nothing else is found: then what is ready is the newest.
+    // If the requested check finds nothing newer, the ready release can be applied.
     machine.order(UpdateOrder::Check, None).unwrap();
     machine.step(found(2), at(70));
     assert_eq!(machine.order(UpdateOrder::Apply, None).unwrap()[0], Action::Remember);
 }
 
-/// One signed with a clock far ahead would make all later ones expired.
+/// If the highest time were kept instead, one release signed with a clock far ahead would expire all later
+/// ones.
 #[test]
 fn the_newest_release_says_how_late_it_is() {
     let memory = Memory { clock: 9_000_000, clock_sequence: 2, ..Memory::default() };
@@ -355,13 +356,13 @@ fn an_unhealthy_node_checks_every_five_minutes() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
-    /// Whatever arrives in whatever order: only what was ordered has a boot entry, the memory names it, and the floor never
-    /// sinks.
+    /// For any order of events, a boot entry is written only on command and for a recorded release, and the
+    /// floor never decreases.
     #[test]
     fn any_order_of_events_ends_well(events in proptest::collection::vec(0u8..12, 0..60)) {
         let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
         let (mut runs, mut boot, mut now, mut floor) = (1, 1, at(0), 0);
-        // What the standby slot and its boot entry hold.
+        // These model whether an apply was requested, and which release the standby boot entry starts.
         let (mut ordered, mut entry) = (false, None);
         for event in events {
             now += at(700);
@@ -382,7 +383,7 @@ proptest! {
                 9 => machine.order(UpdateOrder::Resume, None).unwrap(),
                 10 => machine.step(Event::Good, now),
                 _ => {
-                    // A cut of power.
+                    // Simulate a power cut and the boot that follows.
                     boot += 1;
                     runs = entry.take().unwrap_or(runs);
                     ordered = false;

@@ -1,4 +1,5 @@
-//! What a node remembers of its updates: a small file in its volume. Owns reading and writing it; decides nothing.
+//! The update state that survives reboots, kept as a small file in the data volume. This module only reads
+//! and writes it.
 
 use std::path::Path;
 
@@ -8,26 +9,31 @@ use serde::{Deserialize, Serialize};
 
 use crate::state_file::StateFile;
 
-/// The limit holds eight failed releases of four boots with 20 lines of 494 bytes, each of which may take six as JSON.
-/// After damage, what the file guards against is judged again.
+/// The size limit allows for eight failed releases with four boots each, and 20 log lines of 494 bytes per
+/// boot, where JSON may escape a byte into six. A damaged file is treated as empty, so releases that it ruled
+/// out are judged again.
 const FILE: StateFile<Memory> =
     StateFile { name: "updates.json", limit_bytes: 2 << 20, if_damaged: Some(Memory::default) };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Memory {
-    /// An operator said so.
+    /// Whether an operator has paused updates.
     pub paused: bool,
-    /// The highest sequence that was good here. Nothing below it is installed.
+    /// The highest sequence number that has run successfully here, or 0 if unknown. Nothing lower is
+    /// installed.
     pub floor: u64,
     /// The channel that the sequence numbers here belong to, once the node has left the default one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub channel: Option<String>,
-    /// When the newest release that was fetched was signed, in Unix seconds: it is later than that, whatever the clock says.
+    /// When the newest downloaded release was signed, in Unix seconds. It is a lower bound on the current
+    /// time, in case the node's clock is behind.
     pub clock: u64,
-    /// The number of that release. Its signer's clock may have been far ahead, so it says nothing of newer ones.
+    /// The sequence number of the release that set `clock`. Its signer's clock may have been far ahead, so
+    /// `clock` is not applied to newer releases.
     pub clock_sequence: u64,
-    /// What the standby slot was made for, from before its boot entry is written until it is known what became of it.
+    /// The release that is being applied. It is set before its boot entry is written, and cleared once the
+    /// outcome of its trial is known.
     pub installed: Option<Installed>,
     /// Releases that failed or that the owner rolled back, newest last.
     pub given_up: Vec<RolledBack>,
@@ -40,12 +46,13 @@ pub struct Memory {
 pub struct Installed {
     pub release: Release,
     pub root_hash: String,
-    /// In which boot it was installed, as the kernel calls it.
+    /// The kernel's ID of the boot in which the release was installed.
     pub boot_id: String,
-    /// Services that were not healthy then. None are known where an older agent installed it.
+    /// The services that were unhealthy at that time. Empty if an older agent installed the release.
     #[serde(default)]
     pub sick: Vec<String>,
-    /// Those of them that ran steadily and were only not ready: they must still run in the new release.
+    /// The services in `sick` that were not ready but were not crashing. They must still run in the new
+    /// release.
     #[serde(default)]
     pub unready: Vec<String>,
 }
@@ -64,7 +71,8 @@ impl Memory {
 mod tests {
     use super::*;
 
-    /// After an update and after a fallback another agent reads it than the one that wrote it.
+    /// After an update or a rollback, the file is read by a different agent version than the one that wrote
+    /// it.
     #[test]
     fn records_of_older_and_newer_agents_are_read() {
         let volume = tempfile::tempdir().unwrap();

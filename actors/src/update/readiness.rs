@@ -1,5 +1,5 @@
-//! Which services are ready on the other nodes. A node on trial asks, to tell a broken release from a cluster without
-//! quorum. A peer that lies can delay the verdict, but cannot make a release pass.
+//! Reports which services are ready on the other nodes. A node on trial uses this to tell a broken release
+//! from a cluster without quorum. A peer that lies can delay the verdict, but cannot make a release pass.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use crate::facts::Facts;
 use crate::peers::{self, PeerError};
 
 pub const PATH: &str = READINESS.path;
-/// Nodes that are asked: enough to find one on which a service is ready.
+/// The most peers that are asked. This is enough to find one on which a service is ready.
 const NODES_MAX: usize = 16;
 
 pub fn of(facts: &Facts) -> BTreeMap<String, Serving> {
     facts.services().iter().map(|(name, service)| (name.clone(), Serving::of(service))).collect()
 }
 
-/// For each of `services`, how it does on each other node.
+/// Returns, for each of `services`, its state on each of the other nodes.
 pub async fn of_peers(facts: &Facts, services: &[String]) -> BTreeMap<String, Vec<Serving>> {
     let node = facts.node();
     let members =
@@ -29,9 +29,9 @@ pub async fn of_peers(facts: &Facts, services: &[String]) -> BTreeMap<String, Ve
     let answers = join_all(asked).await;
     let on_each = |service: &String| {
         let states = answers.iter().filter_map(|answer| match answer {
-            // Nothing for a node that does not have the service.
+            // A node that does not have the service is left out of the list.
             Ok(Some(services)) => services.get(service).copied(),
-            // An older agent: it is unlocked, and no more is known.
+            // An older agent does not report readiness. Its reply shows only that the node is unlocked.
             Ok(None) | Err(PeerError::Malformed) => Some(Serving::Unready),
             Err(PeerError::Unreachable(_) | PeerError::Refused(..)) => Some(Serving::Down),
         });

@@ -1,13 +1,14 @@
-//! Where an update server may redirect a node. Anybody on the path can forge a redirect, and the node would send the
-//! request from inside the mesh and its provider's network. So a redirect never leads to a more private address than the
-//! configured server's, and the address that was checked is the one that is used.
+//! Limits where an update server may redirect a node. An attacker on the network path can forge a redirect,
+//! and the node would send the request from inside the mesh and its provider's network. A redirect may
+//! therefore never lead to a more private address than the configured server's, and the node connects to
+//! exactly the address that it checked.
 
 use std::net::{IpAddr, SocketAddr};
 
 use awc::http::Uri;
 use orama_mesh::MESH_NETWORK;
 
-/// GitHub Releases needs two.
+/// The most redirects that one request follows. GitHub Releases needs two.
 pub const REDIRECTS_MAX: usize = 5;
 /// Longest `Location`, bytes. Signed download links have about 1,000.
 const LOCATION_LIMIT_BYTES: usize = 8192;
@@ -17,11 +18,11 @@ enum Scope {
     Public,
     Private,
     Loopback,
-    /// The mesh, link-local addresses, and what is no host.
+    /// The mesh, link-local addresses, and multicast or reserved ranges. No redirect may lead there.
     Forbidden,
 }
 
-/// The absolute URL that `location` names, seen from `current`.
+/// Resolves the `Location` header against the `current` URL, and returns the absolute URL.
 pub fn target(current: &Uri, location: &[u8]) -> Result<Uri, String> {
     let malformed = || "it redirects to a malformed address".to_owned();
     let location =
@@ -52,7 +53,7 @@ pub fn target(current: &Uri, location: &[u8]) -> Result<Uri, String> {
     }
 }
 
-/// The address to connect to for `target`. `None`: it is the configured server itself.
+/// Returns the checked address to connect to for `target`, or `None` if it is the configured server itself.
 pub async fn address(server: &Uri, target: &Uri) -> Result<Option<SocketAddr>, String> {
     if (server.scheme(), server.authority()) == (target.scheme(), target.authority()) {
         return Ok(None);
@@ -62,7 +63,7 @@ pub async fn address(server: &Uri, target: &Uri) -> Result<Option<SocketAddr>, S
     permitted(&own, found).map(Some).ok_or_else(refused)
 }
 
-/// Prefers IPv4, which every node has.
+/// Returns an address of `target` to which `server` may redirect. It prefers IPv4, which every node has.
 fn permitted(server: &[SocketAddr], mut target: Vec<SocketAddr>) -> Option<SocketAddr> {
     target.sort_by_key(SocketAddr::is_ipv6);
     target.into_iter().find(|address| match scope(address.ip()) {
@@ -78,7 +79,7 @@ fn scope(address: IpAddr) -> Scope {
         address if address.is_multicast() => Scope::Forbidden,
         IpAddr::V4(v4) if MESH_NETWORK.contains(&v4) || v4.is_link_local() => Scope::Forbidden,
         IpAddr::V4(v4) => match v4.octets() {
-            // "This network", protocol assignments and reserved space (RFC 6890).
+            // These are "this network", IETF protocol assignments and reserved space (RFC 6890).
             [0 | 240.., ..] | [192, 0, 0, _] => Scope::Forbidden,
             // Carrier-grade NAT (RFC 6598).
             [100, 64..128, ..] => Scope::Private,
@@ -128,7 +129,7 @@ mod tests {
         assert!(target(&current, b"/\xff").is_err());
     }
 
-    /// Classification only: nothing is resolved or connected to.
+    /// This test only classifies addresses. It resolves no name and opens no connection.
     #[test]
     fn a_redirect_leads_to_no_more_private_address_than_the_server_has() {
         let at = |ip: &str| SocketAddr::new(ip.parse().unwrap(), 443);

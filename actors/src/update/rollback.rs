@@ -1,5 +1,5 @@
-//! The update actor's part of `orama node rollback`: checks the owner's statement, verifies the other slot, records the
-//! rollback in the volume, changes the boot entries and reboots, in this order.
+//! The update actor's part of `orama node rollback`. In this order, it checks the owner's statement, verifies
+//! the other slot, records the rollback in the volume, changes the boot entries and reboots.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::machine::{Action, Denied, Machine};
 use super::{UpdateActor, is_resharing};
 use crate::service::replicas::Record;
 
-/// Answered with the version that boots next.
+/// Asks the node to roll back. The reply is the version that boots next.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<String, RollbackRefused>")]
 pub struct RollBack;

@@ -1,5 +1,6 @@
-//! Which of the offered releases a node installs: signed, for this machine, newer than all that was good here, not expired,
-//! not tried in vain before. Pure.
+//! Decides which of the offered releases a node installs. A release must be signed, built for this machine,
+//! newer than every release that has run successfully here, and not expired, and it must not have failed here
+//! before. This module does no I/O.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use super::machine::{Candidate, Found, Look};
 use super::memory::Memory;
 use super::source::Offer;
 
-/// What the offers are compared with.
+/// The properties of this node against which offers are judged.
 pub struct Here<'a> {
     pub arch: &'a str,
     pub channel: &'a str,
@@ -21,20 +22,20 @@ pub struct Here<'a> {
     pub root_hash: &'a str,
     pub trust: &'a Trust,
     pub slot_bytes: u64,
-    /// Unix seconds, by a clock that may be wrong.
+    /// The node's clock in Unix seconds. It may be wrong.
     pub clock: u64,
-    /// Of a release, when nobody asked for this one.
+    /// How old a release must be before it is installed without a command.
     pub minimum_age: Duration,
 }
 
-/// The newest release that is signed as it must be, and every offer of it.
+/// The newest correctly signed release, and every source's offer of it.
 pub struct Chosen {
     pub manifest: Manifest,
     pub offers: Vec<Offer>,
 }
 
-/// The manifest of an offer that is signed, and built for this node's channel and flavour. Any other offer must not take
-/// part in the choice: its sequence number belongs to another series.
+/// Returns the manifest of an offer that is signed, and built for this node's channel and flavour. Any other
+/// offer must not take part in the choice, because its sequence number belongs to another series.
 pub fn accept(here: &Here<'_>, offer: &Offer) -> Result<Manifest, String> {
     let refused =
         |error: &dyn std::error::Error| format!("{}: {}", offer.pieces.from, orama_failure::chain(error));
@@ -43,7 +44,7 @@ pub fn accept(here: &Here<'_>, offer: &Offer) -> Result<Manifest, String> {
     Ok(manifest)
 }
 
-/// Also says why each offer that is none was passed over, for the log.
+/// Chooses the newest acceptable release. The third value lists why offers were rejected, for the log.
 pub fn choose(
     here: &Here<'_>,
     memory: &Memory,
@@ -88,8 +89,8 @@ pub fn choose(
     (Found { newest: Some(newest), passed_over, ..Found::default() }, chosen, problems)
 }
 
-/// Whether the release before this one may be for this node: this one needs another before it, or is signed by people whom
-/// the running one does not know.
+/// Returns whether the offer's predecessor is worth trying. It is if the offer needs an intermediate release
+/// first, or has signers whom the running release does not trust.
 pub fn leads_on(here: &Here<'_>, memory: &Memory, offer: &Offer) -> bool {
     match judge(here.trust, &offer.latest, &offer.manifest) {
         Ok(manifest) => {
@@ -103,7 +104,7 @@ pub fn needs_another(memory: &Memory, manifest: &Manifest) -> bool {
     manifest.minimum > memory.floor && memory.floor > 0
 }
 
-/// The number of the release with this root, when a signed manifest says so.
+/// Returns the running release's sequence number, taken from the signed manifests that have its root hash.
 pub fn sequence_of(here: &Here<'_>, offers: impl IntoIterator<Item = Offer>) -> Option<u64> {
     let manifests = offers.into_iter().filter_map(|offer| accept(here, &offer).ok());
     let ours = manifests.filter(|manifest| manifest.root.root_hash.to_string() == here.root_hash);
@@ -118,21 +119,22 @@ fn why_not(
     newest: &Candidate,
 ) -> Option<String> {
     let version = &manifest.version;
-    // What an older release said of the time was over when this one was signed, or never true.
+    // The remembered time is a lower bound on the clock, but it is not applied to a newer release: either
+    // that release was signed after it, or the remembered time was wrong.
     let known = if manifest.sequence > memory.clock_sequence { 0 } else { memory.clock };
     let now = here.clock.max(known);
     if newest.root_hash == here.root_hash {
         return Some(format!("{version} is the newest release, and runs"));
     }
     let old_enough = manifest.published.saturating_add(here.minimum_age.as_secs());
-    // Without a minimum the clock has no say: it may stand in 1970.
+    // Without a minimum age the clock is not consulted here, because it may still be at 1970.
     if !here.minimum_age.is_zero() && now < old_enough && !by_order {
         return Some(too_young(version, here.minimum_age.as_secs() / 3600));
     }
     if let Err(error) = manifest.fits(here.arch, here.slot_bytes) {
         return Some(error.to_string());
     }
-    // The boot loader takes the newest version: an older one would never be booted.
+    // The boot loader picks the highest version, so an older release would never boot.
     if manifest.sequence < memory.floor || compare(version, here.version) != Ordering::Greater {
         return Some(format!("{version} is older than {}, which runs", here.version));
     }
@@ -151,7 +153,7 @@ fn why_not(
     if now > manifest.expires && !by_order {
         return Some(format!("{version} has expired; sign it again or publish a newer release"));
     }
-    // By version: signing a release again gives it another manifest.
+    // Failed releases are matched by version, because signing a release again gives it another manifest.
     let given_up = memory.given_up.iter().rfind(|failed| failed.release.version == *version)?;
     Some(match given_up.is_by_owner() {
         true => format!("{version} was rolled back by the owner"),
@@ -192,7 +194,7 @@ mod tests {
         "0x19E7E376E7C213B7E7e7e46cc70A5dD086DAff2A".parse().unwrap()
     }
 
-    /// Why this release is not installed on a node that runs 1.0.0, by itself or by order.
+    /// Returns why a node that runs 1.0.0 skips the release: in a periodic check, and in a requested one.
     fn why(memory: &Memory, clock: u64, change: impl FnOnce(&mut Manifest)) -> [Option<String>; 2] {
         let mut manifest = manifest();
         change(&mut manifest);
@@ -247,10 +249,11 @@ mod tests {
         says(why(&known, now, |manifest| manifest.minimum = 5), between, between);
         let unknown = "may need another release first";
         says(why(&fresh, now, |manifest| manifest.minimum = 5), unknown, "");
-        // A clock in 1970 does not make an expired release good again.
+        // A clock that is reset to 1970 does not make an expired release valid again.
         let known = Memory { clock: 3_000_000, clock_sequence: 7, ..Memory::default() };
         says(why(&known, 0, |_| ()), "has expired", "");
-        // Nor does an earlier release that was signed with a clock far ahead make this one expired, or old enough.
+        // An earlier release that was signed with a clock far ahead makes this one neither expired nor old
+        // enough.
         let known = Memory { clock: 3_000_000, clock_sequence: 6, ..Memory::default() };
         assert_eq!(why(&known, now, |_| ()), [None, None]);
         says(why(&known, 1_007_000, |_| ()), "not 2 hours old yet", "");

@@ -1,5 +1,5 @@
-//! What the agent serves to other nodes: the pieces and chunks of its release, paced so that services go first, and the
-//! handlers of the other modules.
+//! The HTTP handlers that the agent serves to other nodes: the pieces and chunks of its release, and the
+//! routes of other modules. Release downloads are rate-limited, so that they do not starve the services.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -18,20 +18,20 @@ use crate::custody::newcomers;
 use crate::facts::Facts;
 use crate::ports::Slots;
 
-/// Bytes a second for all of them together.
+/// The rate limit for pieces and chunks, in bytes per second, shared by all peers.
 const PACE: f64 = (16 << 20) as f64;
 const JSON: &str = "application/json";
 
-/// When the next piece may go out. Who waits for it is served in turn.
+/// The time at which the next piece may be sent. Waiting requests get the lock in order of arrival.
 #[derive(Clone)]
 struct Pace(Arc<Mutex<Instant>>);
 
-/// Only what is in the volume. `address` must be one of the WireGuard interface.
+/// Serves only what is stored in the volume. `address` must belong to the WireGuard interface.
 pub fn serve(volume_root: &Path, address: Ipv4Addr) -> std::io::Result<Server> {
     listen(volume_root, address, |_| ())
 }
 
-/// Also the releases in the node's slots, and the readiness of its services.
+/// Like [`serve`], but also serves the releases in the node's slots and its live state, such as readiness.
 pub fn serve_node(
     volume_root: &Path,
     address: Ipv4Addr,
@@ -148,7 +148,7 @@ async fn paced(
     answer
 }
 
-/// The disk is read on another thread.
+/// Runs `find` on a blocking thread, since it reads the disk, and turns its result into a response.
 async fn answer(
     store: web::Data<Store>,
     kind: &'static str,
@@ -192,11 +192,11 @@ mod tests {
         for bytes in futures_util::future::join_all(fetched).await {
             assert!(bytes.unwrap() > 1 << 20);
         }
-        // The first goes out at once, and each of the others a sixteenth of a second after the one before.
+        // The first piece is sent at once, and each of the others 1/16 s after the one before.
         assert!(begun.elapsed() >= Duration::from_millis(5 * 1000 / 16), "{:?}", begun.elapsed());
     }
 
-    /// As many as there may be connections would keep all other nodes out.
+    /// Otherwise a client could fill every connection slot with such requests and lock all other nodes out.
     #[actix::test]
     async fn a_request_that_never_ends_does_not_hold_its_connection() {
         let volume = tempfile::tempdir().unwrap();
@@ -209,7 +209,7 @@ mod tests {
             let request = "GET /v1/latest HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhel";
             client.write_all(request.as_bytes()).unwrap();
             let begun = Instant::now();
-            // A reset instead of an orderly end is just as good.
+            // The server may close the connection or reset it. Both are fine.
             let _ = client.read_to_end(&mut vec![]);
             begun.elapsed()
         });

@@ -1,14 +1,14 @@
-//! Who signs releases after the owner has changed. Pure.
+//! Computes who may sign releases after the owner has changed. This module does no I/O.
 
 use orama_release::Trust;
 use orama_wallet::owner::Owner;
 
-/// For an image that names no signers.
+/// Returns the owner's wallets as the signers. This applies to an image that names no release signers.
 pub fn of_owner(owner: &Owner) -> Trust {
     Trust { threshold: owner.threshold() as u8, signers: owner.wallets().to_vec() }
 }
 
-/// The signers that an image names, without the wallets that have left the owner.
+/// Returns the signers that the image names, with wallets that have left the owner replaced by current ones.
 pub fn following(named: &Trust, owner: &Owner) -> Trust {
     let former = owner.former();
     let mut signers = Vec::from_iter(named.signers.iter().copied().filter(|it| !former.contains(it)));
@@ -16,7 +16,8 @@ pub fn following(named: &Trust, owner: &Owner) -> Trust {
     if vacant > 0 && signers.iter().all(|signer| owner.has(signer)) {
         (signers, threshold) = (owner.wallets().to_vec(), threshold.max(owner.threshold() as u8));
     } else {
-        // One for one, so that the owner does not outvote the other signers.
+        // Each departed signer is replaced by at most one wallet, so that the owner cannot outvote the
+        // others.
         let successors = owner.wallets().iter().rev().filter(|wallet| !named.signers.contains(wallet));
         signers.extend(successors.take(vacant));
     }

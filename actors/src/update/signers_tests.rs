@@ -1,4 +1,5 @@
-//! Named signers after successions. Wallets are numbers; 8 and 9 are never part of the owner.
+//! Tests of an image's named signers after successions. Each wallet is identified by a number, and 8 and 9
+//! are never part of the owner.
 
 use orama_wallet::owner::{Holder, Succession};
 

@@ -1,5 +1,6 @@
-//! Whoever may have releases: other nodes and the update server. Owns addresses, bounds and time limits of requests to
-//! them. Believes nothing: what comes back is compared with its hash or judged by its signatures.
+//! The HTTP client for the sources of releases: other nodes and the update server. It owns their URLs and the
+//! size and time limits of requests. No source is trusted: every response is checked against its hash or its
+//! signatures.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -13,17 +14,19 @@ use super::redirect::{self, REDIRECTS_MAX};
 use crate::describe;
 use crate::enroll::pinned_tls::{PinError, any_certificate};
 
-/// To connect, with TLS.
+/// The timeout for the TCP connection, and again for the TLS handshake.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// For what is small: which release, which pieces.
+/// The timeout for small requests: the latest release, a manifest or a list of pieces.
 const QUESTION_LIMIT: Duration = Duration::from_secs(10);
-/// For a piece of 1 MiB from another node, which has others to serve. Slower ones are not asked again.
+/// The timeout for a 1 MiB piece from a peer, which also serves other nodes. A slower peer is not asked
+/// again.
 pub const PEER_LIMIT: Duration = Duration::from_secs(30);
-/// From the update server, which may be behind a thin line, or serve 250 nodes at once: 4 KiB a second.
+/// The timeout for a 1 MiB piece from the update server. It allows for 4 KiB/s, since the server may have a
+/// slow link or serve 250 nodes at once.
 const SERVER_LIMIT: Duration = Duration::from_secs(256);
-/// `v1/latest`, bytes.
+/// The largest accepted `v1/latest` response.
 const LATEST_LIMIT_BYTES: usize = 64 * 1024;
-/// A list of pieces, bytes: 16,000 of them.
+/// The largest accepted list of pieces, which is enough for 16,000 hashes.
 const LIST_LIMIT_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +41,7 @@ pub enum Source {
     },
 }
 
-/// What a source says that there is.
+/// A release that a source claims to have. Its signatures have not been verified yet.
 #[derive(Clone, Debug)]
 pub struct Offer {
     pub latest: Latest,
@@ -47,7 +50,7 @@ pub struct Offer {
     pub pieces: Pieces,
 }
 
-/// The pieces of one source; they lie beside the manifest.
+/// Where one source serves its pieces: in the same folder as the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pieces {
     pub from: String,
@@ -55,8 +58,8 @@ pub struct Pieces {
     pub is_node: bool,
 }
 
-/// No certificate is checked: all that is taken is signed itself, and neither a certificate that ran out nor a clock in
-/// 1970 may keep a node from its updates.
+/// Builds the HTTP client for updates. It accepts any TLS certificate: releases are signed themselves, and
+/// neither an expired certificate nor a clock at 1970 must keep a node from updating.
 pub fn client() -> Result<awc::Client, PinError> {
     let tls = Arc::new(any_certificate()?);
     let connector =
@@ -79,7 +82,8 @@ impl Source {
         }
     }
 
-    /// The latest release, or the one of this version. `None`: it has none.
+    /// Fetches the source's latest release, or the given version. Returns `None` if the source does not have
+    /// it.
     pub async fn offer(
         &self,
         client: &awc::Client,
@@ -104,7 +108,8 @@ impl Source {
         Ok(Some(Offer { latest, manifest, pieces }))
     }
 
-    /// The release before this one, if it has that. Nothing is believed of an offer that led here.
+    /// Fetches the release that precedes `offer`, if this source has it. `offer` is unverified and serves
+    /// only as a pointer, so the result must be verified on its own.
     pub async fn before(&self, client: &awc::Client, arch: &str, offer: &Offer) -> Option<Offer> {
         let previous = Manifest::parse(&offer.manifest).ok()?.previous?;
         let manifest = offer.pieces.get(client, &previous, MANIFEST_LIMIT_BYTES as u64).await.ok()??;
@@ -112,7 +117,8 @@ impl Source {
         self.offer(client, arch, Some(&version)).await.ok()?
     }
 
-    /// Where it has pieces, when it is a node. It may have some of a release that it does not run yet.
+    /// Returns where a node serves pieces, or `None` for a server. A node may already have pieces of a
+    /// release that it does not run yet.
     pub fn pieces(&self) -> Option<Pieces> {
         match self {
             Self::Node { name, .. } => {
@@ -124,7 +130,7 @@ impl Source {
 }
 
 impl Pieces {
-    /// Which pieces a node has.
+    /// Fetches the list of the pieces that a node has.
     pub async fn held(&self, client: &awc::Client) -> Result<Vec<Hash>, String> {
         let url = format!("{}/", self.folder);
         let list = get(client, &url, QUESTION_LIMIT, LIST_LIMIT_BYTES).await?.unwrap_or_default();
@@ -132,7 +138,7 @@ impl Pieces {
         text.lines().map(|line| line.parse().map_err(|_| format!("{url}: not a list of pieces"))).collect()
     }
 
-    /// The piece, compared with its hash; `None` when it is not there.
+    /// Downloads a piece and verifies its hash. Returns `None` if the source does not have it.
     pub async fn get(
         &self,
         client: &awc::Client,
@@ -152,7 +158,7 @@ impl Pieces {
     }
 }
 
-/// `None` for 404 and 204. Follows no redirect.
+/// Downloads at most `limit` bytes without following redirects. Returns `None` for the statuses 404 and 204.
 pub async fn get(
     client: &awc::Client,
     url: &str,
@@ -162,7 +168,7 @@ pub async fn get(
     fetch(client, url, false, time, limit).await
 }
 
-/// `time` is for all redirects together.
+/// Like [`get`], but can follow redirects. The timeout `time` covers all of them together.
 async fn fetch(
     client: &awc::Client,
     url: &str,
@@ -203,8 +209,8 @@ async fn fetch(
     }
 }
 
-/// Where the manifest is: below the server's folder, or elsewhere on the same server. Never on another one: a node would
-/// ask there in its own name, from inside the mesh.
+/// Resolves the manifest's URL against the server's base URL. The result must be on the same server, or a
+/// response could make the node send a request to any host, from inside the mesh.
 fn resolve(base: &str, url: &str) -> Result<String, String> {
     let (scheme, rest) =
         base.split_once("://").ok_or_else(|| format!("update server {base} is not a URL"))?;
@@ -230,7 +236,7 @@ fn resolve(base: &str, url: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    /// As Python's `http.server` does on a busy machine.
+    /// Python's `http.server` behaves like this on a busy machine.
     #[actix_rt::test]
     async fn a_server_that_speaks_http_1_0_and_is_slow_to_close_is_asked_twice() {
         use std::io::{BufRead as _, BufReader, Write as _};
@@ -241,7 +247,7 @@ mod tests {
                 let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
                 lines.find(String::is_empty);
                 stream.write_all(b"HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok").unwrap();
-                // Closes only when the client does, or sends a second request.
+                // The server closes the connection only when the client does, or sends a second request.
                 lines.next();
             }
         });

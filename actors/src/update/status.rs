@@ -14,7 +14,8 @@ impl UpdateActor {
         let Some(open) = &self.open else {
             let why = if self.settings.trust.is_some() { "the volume is not open yet" } else { NO_SIGNER };
             let why = Some(why.to_owned());
-            // Known from the first moment, or somebody would take the node for updated.
+            // A trial is reported even before the volume is open, or a client would take the update as
+            // finished.
             let trial = self.settings.slots.on_trial();
             return UpdateStatus {
                 state: if trial { UpdateState::Trial } else { UpdateState::Idle },
@@ -56,7 +57,8 @@ impl UpdateActor {
     }
 }
 
-/// With the update server's error, which a peer's offer of the running release would hide.
+/// Returns the status explanation. It includes the update server's error, which would otherwise be hidden
+/// when a peer offers the running release.
 fn why(machine: &Machine) -> Option<String> {
     let error = machine.server().and_then(|server| server.error.as_deref());
     match (machine.why(), error.filter(|_| machine.state() == UpdateState::Idle)) {
@@ -67,7 +69,7 @@ fn why(machine: &Machine) -> Option<String> {
     }
 }
 
-/// By the chunks that are written; fetching and writing share the work.
+/// Estimates the remaining time from the chunks written so far. `so_far` includes the time spent downloading.
 fn seconds_left(progress: &Progress, so_far: Duration) -> Option<u64> {
     let left = progress.chunks.checked_sub(progress.chunks_done)?;
     (progress.chunks_done > 0).then(|| so_far.as_secs() * left / progress.chunks_done)

@@ -1,5 +1,6 @@
-//! The pieces of a release in the node's volume, each a file under the name of its SHA-256: what was fetched stays after a
-//! cut, and other nodes get it from here. Whatever is read is compared with its name, so nothing needs to be synced.
+//! The cache of release pieces in the node's volume. Each piece is a file named after its SHA-256, so a
+//! download resumes after a power cut, and peers can fetch pieces from here. Every read is verified against
+//! the file name, so nothing needs to be synced.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -18,17 +19,17 @@ const LATEST_LIMIT_BYTES: u64 = 64 * 1024;
 pub struct Store(PathBuf);
 
 impl Store {
-    /// Below the root of a mounted volume; touches nothing.
+    /// Returns the store under the root of a mounted volume, without accessing the disk.
     pub fn at(volume_root: &Path) -> Self {
         Self(volume_root.join(AGENT_DIRECTORY).join("release"))
     }
 
-    /// Makes the folder; fine when it exists.
+    /// Creates the store's folder if it does not exist.
     pub fn prepare(&self) -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.0)
     }
 
-    /// `None` when it is not here, or no longer what it was.
+    /// Reads a piece. Returns `None` if it is missing or does not match its hash.
     pub fn get(&self, hash: &Hash) -> Option<Vec<u8>> {
         let path = self.piece(hash);
         let mut bytes = Vec::new();
@@ -36,28 +37,28 @@ impl Store {
         if Hash::of(&bytes) == *hash {
             return Some(bytes);
         }
-        // Left by a power cut: the name was written through, the contents were not.
+        // A power cut can persist the file name without the contents. Delete such a piece.
         let _ = fs::remove_file(path);
         None
     }
 
-    /// Whether it seems to be whole: a power cut may leave the name and not the contents.
+    /// Returns whether the piece exists with the expected size. A power cut may have left it truncated.
     pub fn has(&self, hash: &Hash, bytes: u64) -> bool {
         fs::metadata(self.piece(hash)).is_ok_and(|piece| piece.len() == bytes)
     }
 
-    /// The caller has compared the bytes with the hash.
+    /// Stores a piece. The caller must have verified `bytes` against `hash`.
     pub fn put(&self, hash: &Hash, bytes: &[u8]) -> io::Result<()> {
         self.write(&hash.to_string(), bytes)
     }
 
-    /// All pieces that seem to be here.
+    /// Lists the stored pieces by file name, without verifying their contents.
     pub fn held(&self) -> Vec<Hash> {
         let Ok(entries) = fs::read_dir(&self.0) else { return vec![] };
         entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok()).collect()
     }
 
-    /// Deletes everything else.
+    /// Deletes every piece that is not in `wanted`.
     pub fn keep_only(&self, wanted: &BTreeSet<Hash>) -> io::Result<()> {
         for hash in self.held().iter().filter(|hash| !wanted.contains(hash)) {
             fs::remove_file(self.piece(hash))?;
@@ -77,8 +78,9 @@ impl Store {
         self.write(LATEST, &serde_json::to_vec(latest)?)
     }
 
-    /// Deliberately not `orama_files::replace`: this is a cache whose content is verified when read, and two syncs for
-    /// each piece would slow the services that share the disk.
+    /// Writes a file without syncing it. This deliberately avoids `orama_files::replace`: the store is a
+    /// cache that is verified on each read, and two syncs per piece would slow the services that share the
+    /// disk.
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let fresh = self.0.join(format!(".{name}.new"));
         fs::write(&fresh, bytes)?;

@@ -1,5 +1,6 @@
-//! Fetches the pieces of a release from everybody who has some, other nodes first, the update server last. Each piece is
-//! compared with its hash before it is kept. Who stalls or lies is named and left out.
+//! Downloads the pieces of a release from every source that has some, preferring peers to the update server.
+//! Each piece is verified against its hash before it is stored. A peer that stalls or sends bad data is
+//! excluded, and the update status names it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,22 +15,24 @@ use tokio::sync::Semaphore;
 use super::source::Pieces;
 use super::store::Store;
 
-/// Pieces under way at a time from nodes, and from servers where there are no nodes; each takes 1 MiB of memory.
+/// Concurrent downloads from peers, and from servers if there are no peers. Each uses 1 MiB of memory.
 const PARALLEL: usize = 4;
-/// The same from servers where there are nodes: whatever else a server gives meanwhile comes from them.
+/// Concurrent downloads from servers if there are peers. The peers download other pieces from the server at
+/// the same time, and this node gets those from them.
 const PARALLEL_BESIDE_NODES: usize = 1;
-/// Pieces that are looked for at a time: those that only a server has do not hold up the others.
+/// How many pieces are pending at a time. It is large so that pieces which only a server has do not block the
+/// rest.
 const LOOKED_FOR: usize = 64;
-/// How old what is known of the others' pieces may be.
+/// How often the peers' lists of pieces are refreshed.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// Pause before a piece that nobody gave is asked for again.
+/// The pause before retrying a piece that no source delivered.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
-/// Pieces that a node lists and does not give before it is left out. One or two a power cut may have damaged.
+/// How many listed pieces a peer may fail to serve before it is excluded. A power cut can damage one or two.
 const FEW: usize = 2;
-/// After so long without any new piece the attempt ends; what was fetched stays.
+/// The download fails after this long without a new piece. The pieces fetched so far are kept.
 const STALLED: Duration = Duration::from_secs(300);
 
-/// A piece and its size.
+/// The hash of a piece, and its size in bytes.
 pub type Wanted = (Hash, u64);
 
 pub struct Swarm<'a> {
@@ -38,19 +41,19 @@ pub struct Swarm<'a> {
     nodes: Vec<Pieces>,
     servers: Vec<Pieces>,
     progress: &'a RefCell<Progress>,
-    /// Turns of fetching from nodes and from servers.
+    /// These two semaphores limit the concurrent downloads from peers and from servers.
     from_nodes: Semaphore,
     from_servers: Semaphore,
-    /// Of this node's name.
+    /// A hash of this node's name, which gives each node its own download order.
     own: u64,
     known: RefCell<Known>,
 }
 
 struct Known {
-    /// Whose pieces were looked at when, and what they are.
+    /// When the peers' lists of pieces in `held` were last refreshed.
     looked: Option<Instant>,
     held: BTreeMap<String, BTreeSet<Hash>>,
-    /// What they list and did not give.
+    /// For each peer, the pieces that it lists but did not serve.
     not_given: BTreeMap<String, BTreeSet<Hash>>,
     advanced: Instant,
     problem: String,
@@ -89,14 +92,15 @@ impl<'a> Swarm<'a> {
     /// Fetches what the store does not have yet.
     pub async fn fetch(&self, mut wanted: Vec<Wanted>) -> Result<(), String> {
         wanted.retain(|(hash, bytes)| !self.store.has(hash, *bytes));
-        // Nodes that begin together agree without a word on who fetches which piece first: the one that comes out lowest. When
-        // each has its own, there is nothing left that only a server has.
+        // Rendezvous hashing divides the pieces among nodes that start together, without any messages. Each
+        // node first downloads the pieces for which its hash is the lowest. Once all have done so, every
+        // piece is available from a peer.
         let others: Vec<u64> = self.nodes.iter().map(|node| number(&node.from)).collect();
         wanted.sort_by_cached_key(|(hash, _)| {
             let own = mixed(hash, self.own);
             (others.iter().filter(|other| mixed(hash, **other) < own).count(), own)
         });
-        // Before that, all that others have would be fetched from servers.
+        // Load the peers' lists first, or pieces that they already have would be fetched from servers.
         self.look().await;
         let fetches = wanted.into_iter().map(|piece| self.piece(piece));
         let mut fetched = stream::iter(fetches).buffer_unordered(LOOKED_FOR);
@@ -106,7 +110,7 @@ impl<'a> Swarm<'a> {
         Ok(())
     }
 
-    /// Whether each piece is here, or a node lists it.
+    /// Returns whether every piece is in the local store or listed by a peer.
     pub async fn are_at_hand(&self, pieces: impl IntoIterator<Item = Wanted>) -> bool {
         self.look().await;
         pieces
@@ -124,7 +128,7 @@ impl<'a> Swarm<'a> {
                     return Ok(());
                 }
             }
-            // While it waits for its turn, another node may get it.
+            // While this piece waits for a server permit, a peer may get it, so the lists are refreshed.
             let mut turn = pin!(self.from_servers.acquire());
             let turn = loop {
                 match tokio::time::timeout(LOOK_EVERY, turn.as_mut()).await {
@@ -147,7 +151,7 @@ impl<'a> Swarm<'a> {
         }
     }
 
-    /// False when none of them gave it.
+    /// Tries the sources in order and stores the piece. Returns false if none of them delivered it.
     async fn fetch_from(&self, sources: Vec<&Pieces>, (hash, bytes): Wanted) -> Result<bool, String> {
         for source in sources {
             match source.get(self.client, &hash, bytes).await {
@@ -157,7 +161,8 @@ impl<'a> Swarm<'a> {
                     self.received(source, bytes);
                     return Ok(true);
                 }
-                // Asked for it again and again, it would stand between this node and whoever has the piece.
+                // The peer lists the piece but does not serve it. Remember that, or it would be asked again
+                // and again instead of a source that has the piece.
                 Ok(None) if source.is_node => {
                     let not_given = {
                         let known = &mut self.known.borrow_mut().not_given;
@@ -184,7 +189,7 @@ impl<'a> Swarm<'a> {
         Err(format!("the download has stalled for {} minutes: {}", STALLED.as_secs() / 60, known.problem))
     }
 
-    /// Nodes that have the piece, beginning with another one for each piece.
+    /// Returns the peers that have the piece. The order differs from piece to piece, which spreads the load.
     fn who_has(&self, hash: &Hash) -> Vec<&Pieces> {
         let known = self.known.borrow();
         let is_in = |of: &BTreeMap<String, BTreeSet<Hash>>, node: &Pieces| {
@@ -199,7 +204,7 @@ impl<'a> Swarm<'a> {
         nodes
     }
 
-    /// Asks the others for their lists, now and then.
+    /// Refreshes the peers' lists of pieces, at most once per [`LOOK_EVERY`].
     async fn look(&self) {
         {
             let mut known = self.known.borrow_mut();
@@ -214,9 +219,9 @@ impl<'a> Swarm<'a> {
             .filter(|node| !self.is_left_out(node))
             .map(|node| async move { (node, node.held(self.client).await) });
         for (node, held) in futures_util::future::join_all(asked).await {
-            // Silent ones may be rebooting: they are asked again later, and not named.
+            // An unreachable peer may be rebooting, so it is not excluded and is asked again later.
             let held = held.unwrap_or_default().into_iter().collect();
-            // It may have failed while others were waited for.
+            // A download may have excluded this peer while the lists were being fetched.
             if !self.is_left_out(node) {
                 self.known.borrow_mut().held.insert(node.from.clone(), held);
             }
@@ -253,7 +258,7 @@ pub(super) fn tally<'a>(progress: &'a mut Progress, from: &str) -> &'a mut Tally
     &mut progress.sources[at]
 }
 
-/// A number that looks random and is the same each time, and on each node.
+/// Hashes a node's name to a number. Every node computes the same number for the same name.
 fn number(name: &str) -> u64 {
     mixed(&Hash::of(name.as_bytes()), 0)
 }
@@ -261,7 +266,7 @@ fn number(name: &str) -> u64 {
 fn mixed(hash: &Hash, with: u64) -> u64 {
     let mut first = [0; 8];
     first.copy_from_slice(&hash.as_bytes()[..8]);
-    // High bits of a product depend on all bits of its factors: folded back, they mix once more.
+    // The high bits of a product depend on all bits of its factors, so fold them down and multiply again.
     let product = (u64::from_le_bytes(first) ^ with).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (product ^ product >> 32).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }

@@ -1,5 +1,5 @@
-//! Many nodes and one update server behind a thin line. Pieces are small and the line is slow, so that time tells how often
-//! the server had to give the same piece.
+//! Tests with many nodes and one update server on a slow link. The pieces are small and the link is slow, so
+//! the elapsed time reflects how often the server had to send the same piece.
 
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
@@ -15,7 +15,7 @@ use crate::update::source::client;
 
 const NODES: u8 = 20;
 const PIECES: u32 = 200;
-/// What one piece takes on the server's line.
+/// The time that the server takes to send one piece.
 const EACH: Duration = Duration::from_millis(100);
 
 type Line = (HashMap<String, Vec<u8>>, Mutex<u32>);
@@ -30,7 +30,7 @@ async fn piece(hash: web::Path<String>, line: web::Data<Line>) -> HttpResponse {
         .map_or_else(|| HttpResponse::NotFound().finish(), |piece| HttpResponse::Ok().body(piece.clone()))
 }
 
-/// The server, what it has, and what it has given.
+/// Starts the update server. Returns its location, its pieces, and its state, which counts the pieces sent.
 fn seed(pieces: u32) -> (Pieces, Vec<Wanted>, web::Data<Line>) {
     let pieces = (0..pieces).map(|number| number.to_le_bytes().repeat(256));
     let pieces: HashMap<String, Vec<u8>> =
@@ -115,7 +115,7 @@ async fn twenty_nodes_behind_a_thin_line_take_at_most_twice_the_time_of_one() {
             addresses.iter().filter(|other| *other != own).map(node).chain([seed.clone()]).collect();
         let wanted = wanted.clone();
         async move {
-            // In memory: what a disk takes to sync is not asked.
+            // The store is in memory, so that the speed of the disk does not affect the result.
             let volume = tempfile::tempdir_in("/dev/shm").unwrap();
             let (store, progress) = (Store::at(volume.path()), RefCell::default());
             store.prepare().unwrap();
@@ -129,6 +129,6 @@ async fn twenty_nodes_behind_a_thin_line_take_at_most_twice_the_time_of_one() {
     let (took, alone) = (begun.elapsed(), PIECES * EACH);
     let given = *line.1.lock().await;
     println!("{took:?} for all, {alone:?} for one; the server gave {given} of {PIECES} pieces");
-    // A busy machine may take longer; the line is as busy as it was.
+    // The test asserts the number of pieces and not the time, which depends on the machine's load.
     assert!(given < 2 * PIECES, "the server gave {given} pieces for {PIECES}");
 }

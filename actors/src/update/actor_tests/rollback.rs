@@ -41,7 +41,7 @@ async fn a_rollback_needs_a_statement_for_this_node_boot_and_release() {
     assert!(is_untouched(&node), "the statement alone does nothing");
     assert_eq!(node.link.ask(RollBack).await.unwrap().as_deref(), Ok("0.9.0"));
     assert_eq!(node.installed.lock().unwrap().as_deref(), Some("0.9.0"));
-    // What the previous agent compares.
+    // The previous agent recognizes a rolled-back release by its manifest hash.
     let given_up = Memory::load(node.volume.path()).unwrap().given_up;
     assert_eq!(
         given_up[0].release.sha256,
@@ -66,7 +66,8 @@ async fn a_refused_rollback_changes_nothing() {
     assert_eq!(node.link.ask(RollBack).await.unwrap(), Err(RollbackRefused::Finalized("1.0.0".into())));
     assert!(is_untouched(&node));
 
-    // The record cannot be written, as on a full volume: the release would be installed again.
+    // If the record cannot be written, as on a full volume, the rollback is refused. Otherwise the node would
+    // install the release again.
     *node.disk.previous.lock().unwrap() = previous;
     let record = node.volume.path().join("agent/updates.json");
     std::fs::remove_file(&record).unwrap();

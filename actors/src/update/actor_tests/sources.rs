@@ -15,7 +15,7 @@ async fn redirects_are_followed_up_to_a_limit() {
     let folder = tempfile::tempdir().unwrap();
     publish(folder.path(), "1.1.0", &[1; 8192]);
     let server = Server::start(folder.path()).url;
-    // As GitHub Releases does: every file is on another server.
+    // Like GitHub Releases, this server redirects every request to another server.
     let cdn = server.clone();
     let app = move || {
         let cdn = cdn.clone();
@@ -54,7 +54,7 @@ async fn a_peer_that_offers_the_running_release_hides_no_error_of_the_server() {
     }
 }
 
-/// Publishes release 9.0.0 as number 1, and signs it with this field changed.
+/// Publishes release 9.0.0 with sequence number 900, and signs its manifest with `field` set to `value`.
 fn publish_foreign(folder: &Path, field: &str, value: &str) {
     let read = |name: &str| {
         serde_json::from_slice::<serde_json::Value>(&std::fs::read(folder.join(name)).unwrap()).unwrap()
@@ -99,13 +99,13 @@ async fn a_peer_serves_a_node_that_needs_another_delta() {
     publish(folder.path(), "1.0.0", &old);
     publish(folder.path(), "1.1.0", &new);
     let (url, all) = (Server::start(folder.path()).url, addresses(12, 5));
-    // One has the release in its standby slot, by a delta. The other was flashed with it.
+    // The first peer gets the release into its standby slot from a delta. The second was flashed with it.
     let peers =
         [(all[0], &old), (all[1], &new)].map(|(own, runs)| Node::start(own, vec![], runs, Some(url.clone())));
     for peer in &peers {
         checked(peer).await;
     }
-    // The last gets it from a node that copied it itself.
+    // The last node copies the release from a node that has itself copied it chunk by chunk.
     let mut nodes = vec![];
     for (own, peer, runs) in [(all[2], all[0], oldest), (all[3], all[1], oldest), (all[4], all[2], [3; 8192])]
     {
@@ -129,7 +129,7 @@ async fn a_node_on_trial_learns_how_a_service_does_on_its_peers() {
         node
     });
     let nodes: Vec<Node> = nodes.collect();
-    // An older agent, and then a node that is off.
+    // The fourth member acts as an older agent without the readiness route, and the fifth is off.
     actix_rt::spawn(serve(nodes[0].volume.path(), all[3]).unwrap());
     let facts = Facts::default();
     let member =

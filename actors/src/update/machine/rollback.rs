@@ -1,5 +1,6 @@
-//! The machine's part of a rollback. The release is recorded as given up before the boot entries change, in the list that
-//! older agents read too. So the record can be ahead of the disk after a power cut, and the next boot corrects it.
+//! The state machine's part of a rollback. Before the boot entries change, the release is recorded in
+//! `Memory::given_up`, which older agents read too. After a power cut the record can therefore name a
+//! rollback that did not happen, and the next boot corrects it.
 
 use orama_protocol::update::{Release, RolledBack};
 
@@ -9,16 +10,17 @@ use super::{Action, Denied, Machine, Phase, Running};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Excused {
     pub sick: Vec<String>,
-    /// Those of them that must at least run.
+    /// The services in `sick` that must at least be running.
     pub unready: Vec<String>,
 }
 
 impl Machine {
-    /// From here on nothing writes to the other slot.
+    /// Enters `RollingBack`, in which nothing writes to the other slot. Fails if that slot has been
+    /// overwritten or the node is about to reboot.
     pub fn begin_rollback(&mut self) -> Result<Vec<Action>, Denied> {
         let actions = match self.phase {
             Phase::Idle | Phase::Trial => vec![],
-            // The slot is written only after the download.
+            // The download can be cancelled in time, since the slot is written only after it.
             Phase::Checking | Phase::Fetching if !self.sealed => vec![Action::Abandon],
             Phase::Checking | Phase::Fetching | Phase::Verifying | Phase::Ready => {
                 return Err(Denied::Overwritten(self.target_version().into()));
@@ -29,10 +31,11 @@ impl Machine {
         Ok(actions)
     }
 
-    /// The other slot is complete: release `from` is not to be installed again.
+    /// Records that release `from` must not be installed again. The caller has verified the other slot.
     pub fn leave(&mut self, from: &str, to: &str) -> Vec<Action> {
         let known = self.memory.installed.iter().chain(&self.memory.confirmed).map(|known| &known.release);
-        // Older agents compare manifests, and a renewed release has two.
+        // Record every known manifest of the version: older agents compare manifest hashes, and a renewed
+        // release has two manifests.
         let mut releases: Vec<Release> =
             known.chain(&self.newest).filter(|release| release.version == from).cloned().collect();
         if releases.is_empty() {
@@ -41,20 +44,21 @@ impl Machine {
         for release in releases {
             self.give_up(RolledBack { release, boots: vec![] });
         }
-        // The next check learns the sequence number of whatever runs.
+        // With the floor reset, the next check looks up the sequence number of the release that then runs.
         self.memory.floor = 0;
         self.why = Some(format!("rolling back to {to}"));
         vec![Action::Remember]
     }
 
-    /// The boot entries are as they were.
+    /// Undoes the record of a rollback that failed and left the boot entries unchanged.
     pub fn cancel_rollback(&mut self, from: &str) -> Vec<Action> {
         let on_trial = self.memory.installed.as_ref().is_some_and(|known| known.release.version == from);
         (self.phase, self.why) = (if on_trial { Phase::Trial } else { Phase::Idle }, None);
         if self.forget_rollback(from) { vec![Action::Remember] } else { vec![] }
     }
 
-    /// Finds out whether the node has left the release that it had confirmed, or has failed to.
+    /// Detects after a boot that a requested rollback did not take effect, or that the node no longer runs
+    /// the release which it had confirmed.
     pub(super) fn settle_rollback(&mut self, running: &Running) -> Vec<Action> {
         let version = &running.version;
         if self.forget_rollback(version) {
@@ -99,7 +103,8 @@ impl Machine {
         }
     }
 
-    /// From now on the running release answers for these services too.
+    /// Stops excusing the services that have become healthy, so that their later failures count against the
+    /// running release.
     pub fn recovered(&mut self, is_recovered: impl Fn(&str) -> bool) -> Vec<Action> {
         let Some(confirmed) = &mut self.memory.confirmed else { return vec![] };
         let before = confirmed.sick.len();
