@@ -1,6 +1,6 @@
-//! EnrollActor: makes an unenrolled node a member. Shows the registration code on port 9999, keeps a WebSocket to
-//! the gateway, checks the configuration that comes down, and drives provisioning. Owns neither volume nor
-//! interface: it asks their actors.
+//! EnrollActor makes an unenrolled node a member of a cluster. It shows the registration code on port 9999,
+//! keeps a WebSocket to the gateway, validates the configuration that it receives, and drives provisioning.
+//! The volume and the WireGuard interface belong to other actors.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -53,20 +53,20 @@ pub use recovery::RecoveryProblem;
 use machine::{Action, Event, State};
 use preflight::{OtherClock, Survey, Unfit};
 
-/// Frames to the gateway that may wait: hello, acceptance and a dozen provisioning steps.
+/// The capacity of the queue of frames to the gateway: the hello, the acceptance and a dozen progress steps.
 const OUTGOING: usize = 32;
-/// Pause before port 9999 is bound again when it could not be.
+/// The pause before retrying after binding port 9999 has failed.
 const BIND_AGAIN: Duration = Duration::from_secs(2);
 /// How long guardians have to answer after a sealed push. Upstream's hosts read their peers every 60 s, and
 /// this allows for one failed read and the handshake.
 const PEER_WAIT: Duration = Duration::from_secs(150);
 
-/// How long the code waits for the node's first address, and how often that is looked for. A node without a network
-/// shows its code all the same.
+/// How long the actor waits for the node's first IP address before it shows the code; `ADDRESS_LOOK` is the
+/// polling interval. A node without a network shows its code after this time anyway.
 const ADDRESS_WAIT: Duration = Duration::from_secs(3);
 const ADDRESS_LOOK: Duration = Duration::from_millis(100);
 
-/// Whom the actor speaks to.
+/// The actors that this one sends messages to, and the node's shared facts.
 #[derive(Clone)]
 pub struct Links {
     pub boot: Outlet<BootEvent>,
@@ -88,27 +88,29 @@ pub struct EnrollActor {
     expiry: Option<SpawnHandle>,
     socket: Option<SpawnHandle>,
     outgoing: Option<mpsc::Sender<NodeMessage>>,
-    /// Made for the first hello; its private half leaves the actor only into the volume.
+    /// The node's WireGuard private key, generated on first use. It goes only to the interface and the
+    /// volume.
     own_key: Option<PrivateKey>,
     /// An accepted configuration, until the gateway has registered the node.
     agreed: Option<Agreed>,
-    /// Whom to call: the image's gateway, until the owner names another.
+    /// The URL and certificate pin of the gateway: the one in the image, until the owner names another.
     gateway: Option<(String, Pin)>,
-    /// The owner named it, so it must present the owner's admission.
+    /// Whether the owner named the gateway. If so, the gateway must present an admission signed by the owner.
     owner_named: bool,
-    /// What the owner has to sign over, until it was used.
+    /// The nonce that the owner's genesis statement must name. It is cleared once a statement has used it.
     one_time_key: Option<OneTimeKey>,
     progress: genesis::Progress,
-    /// Hears that the gateway keeps the recovery key; gone with the socket.
+    /// Fires when the gateway confirms that it has stored the recovery key. It is dropped if the socket
+    /// closes.
     recovery_kept: Option<oneshot::Sender<()>>,
-    /// Why the gateway was not reached, as last logged.
+    /// The last logged reason why the gateway connection ended, so that a repeated one is logged only once.
     last_trouble: String,
     survey: Option<Survey>,
     gateway_clock: Option<OtherClock>,
     peer_wait: Duration,
 }
 
-/// What a provisioning starts from.
+/// An accepted configuration, with everything else that provisioning needs.
 struct Agreed {
     node: check::Checked,
     cluster_secret: Redacted,
@@ -122,7 +124,8 @@ struct Agreed {
 
 pub struct EnrollSettings {
     pub mode: EnrollMode,
-    /// `https://host[:port]`, and what it must show. None: the owner's wallet names one, or does without.
+    /// The gateway's URL (`https://host[:port]`) and certificate pin. With `None`, the owner either names a
+    /// gateway or enrolls the node without one.
     pub gateway: Option<(String, Pin)>,
     /// Address of the wallet that may enroll the node without a gateway.
     pub owner: Option<Address>,
@@ -131,7 +134,7 @@ pub struct EnrollSettings {
     pub wireguard_port: u16,
     /// Version of the image.
     pub version: String,
-    /// `amd64`.
+    /// The CPU architecture of the image, such as `amd64`.
     pub arch: String,
     /// The node's public addresses, for the console line.
     pub addresses: Arc<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync>,
@@ -143,7 +146,7 @@ pub enum EnrollMode {
     SealedPush,
 }
 
-/// Shows a code and waits for a configuration; when enrollment mode is on already, nothing happens.
+/// Starts enrollment: the node shows a code and waits for a configuration. Ignored if it has already started.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct OpenEnrollment;
@@ -189,13 +192,13 @@ impl EnrollActor {
         }
     }
 
-    /// Another overlay than 10.0.0.0/24, for clusters that live on one machine.
+    /// Uses another mesh network than 10.0.0.0/24, for clusters that run on one machine.
     #[must_use]
     pub fn in_overlay(self, overlay: Ipv4Net) -> Self {
         Self { overlay, ..self }
     }
 
-    /// Nothing is formatted on a machine that fails the [`preflight`] checks.
+    /// Enables the [`preflight`] checks. A machine that fails them is not formatted.
     #[must_use]
     pub fn checking(self, survey: Option<Survey>) -> Self {
         Self { survey, ..self }
@@ -228,7 +231,7 @@ impl EnrollActor {
         match action {
             Action::NewCode => self.new_code(context),
             Action::Connect => self.connect(context),
-            // Dropping our end ends the conversation, and its end is told as lost.
+            // Dropping the sender closes the WebSocket, which then produces `Event::Lost`.
             Action::HangUp => self.outgoing = None,
             Action::ReconnectAfter(pause) => {
                 context.notify_later(Happened(Event::ReconnectDue), pause);
@@ -243,7 +246,8 @@ impl EnrollActor {
         }
     }
 
-    /// Gives the network a moment, so that the console can say where the code is shown.
+    /// Starts enrollment after waiting briefly for an IP address, so that the console can print the page's
+    /// URL.
     fn open(&mut self, asked: Instant, context: &mut Context<Self>) {
         if (self.settings.addresses)().is_empty() && orama_runtime::elapsed(asked) < ADDRESS_WAIT {
             context.run_later(ADDRESS_LOOK, move |actor, context| actor.open(asked, context));
@@ -278,7 +282,7 @@ impl EnrollActor {
             context.cancel_future(timer);
         }
         self.expiry = Some(context.notify_later(Happened(Event::CodeExpired), code::LIFETIME));
-        // Who reads the line goes to the port next: it must be open by then.
+        // Bind before announcing, because a client may connect as soon as the console line appears.
         self.bind_page(context);
         self.announce();
     }
@@ -311,7 +315,8 @@ impl EnrollActor {
         }
     }
 
-    /// Opens the port; when something else holds it still, again later, and then the code is announced once more.
+    /// Starts the HTTP server. If the port is still in use, it retries later and then announces the code
+    /// again.
     fn bind_page(&mut self, context: &mut Context<Self>) {
         if self.server.is_some() {
             return;
@@ -359,7 +364,7 @@ impl EnrollActor {
         if let Some(previous) = self.socket.take() {
             context.cancel_future(previous);
         }
-        // Until the owner names one there is nobody to call.
+        // Without a gateway in the image, there is nothing to connect to until the owner names one.
         let Some((url, pin)) = self.gateway.clone() else { return };
         let (outgoing, mut frames) = mpsc::channel(OUTGOING);
         self.outgoing = Some(outgoing);
@@ -371,8 +376,8 @@ impl EnrollActor {
                 Err(error) => return describe(&error),
             };
             socket::converse(&client, (&url, &credential), &mut frames, |heard| {
-                // The mailbox bounds what a gateway can queue up here; a message beyond it is lost, and with it the
-                // enrollment, which the operator repeats.
+                // The mailbox limits how many messages a gateway can queue here. An excess message is
+                // dropped, which fails the enrollment, and the operator has to repeat it.
                 let told = match heard {
                     socket::Heard::Connected(time) => {
                         address.try_send(Connected(time.map(OtherClock::says))).is_ok()
@@ -411,7 +416,7 @@ impl EnrollActor {
         self.say(hello);
     }
 
-    /// Judges a configuration; a good one is kept for the gateway's word.
+    /// Validates a configuration and, if it is good, keeps it until the gateway has registered the node.
     fn consider(&mut self, config: NodeConfig, recovery: Option<&RecoveryRequest>) -> Result<(), String> {
         if self.owner_named && config.admission.is_none() {
             return Err(
@@ -459,7 +464,7 @@ impl EnrollActor {
     }
 
     fn close_for_good(&mut self, context: &mut Context<Self>) {
-        // Our end is dropped only after what was said last is on its way: the channel is drained first.
+        // The socket task still sends the queued messages after the sender is dropped.
         self.outgoing = None;
         self.own_key = None;
         self.code = None;
@@ -483,7 +488,7 @@ impl Actor for EnrollActor {
 
     fn stopped(&mut self, _: &mut Self::Context) {
         if let Some(server) = self.server.take() {
-            // A panic ends here: the next generation must be able to bind the port.
+            // This also runs after a panic, and the restarted actor must be able to bind the port.
             orama_runtime::spawn("enrollment-stop", async move { server.stop(false).await });
         }
     }
@@ -532,7 +537,8 @@ impl Handler<Spoke> for EnrollActor {
                 tracing::info!("enrollment aborted by the gateway: {}", orama_keyshare::printable(&reason));
                 Event::Aborted
             }
-            // A second configuration must not replace the one that was answered.
+            // A second configuration must not replace the accepted one, so it is not even validated. The
+            // state machine rejects the event in these phases.
             GatewayMessage::Configure { .. } if self.state.phase != machine::Phase::Waiting => {
                 Event::ConfigGood
             }

@@ -1,5 +1,5 @@
-//! Judges a configuration that came from the gateway: everything that can be wrong is found here, before anything is
-//! formatted. Pure.
+//! Validates a configuration from the gateway, so that every problem is found before anything is formatted.
+//! This module does no I/O.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -21,13 +21,14 @@ use crate::unlock::Keeper;
 /// Longest cluster secret, bytes: the same bound as its file in the volume.
 const CLUSTER_SECRET_LIMIT: usize = 4096;
 
-/// A configuration in which nothing is missing. Its WireGuard part has a private key: the node's own, or the given one.
+/// A complete, validated configuration. `wireguard` always has a private key: the one that the gateway sent,
+/// or else the node's own.
 pub struct Checked {
     pub node_id: String,
     pub address: Ipv4Net,
     pub wireguard: WgConfig,
     pub keeper: Keeper,
-    /// WireGuard key of the cluster's first node, where the owner admits each.
+    /// The cluster's ID, the WireGuard key of its genesis node. Set only if the owner admits each node.
     pub cluster: Option<String>,
 }
 
@@ -79,15 +80,15 @@ fn owner_text(own: &Option<Address>) -> String {
     own.map_or_else(|| "no owner".to_owned(), |own| format!("the owner {own}"))
 }
 
-/// What a node brings itself.
+/// The values that the node itself contributes to the configuration.
 #[derive(Clone, Copy)]
 pub struct Own<'a> {
-    /// Used when the text has no `PrivateKey`.
+    /// The private key to use if the gateway's WireGuard configuration has no `PrivateKey`.
     pub key: &'a PrivateKey,
-    /// Used when it has no `ListenPort`.
+    /// The port to use if the gateway's WireGuard configuration has no `ListenPort`.
     pub port: u16,
     pub overlay: Ipv4Net,
-    /// The wallet that its image names.
+    /// The owner wallet that the node's image names.
     pub owner: Option<Address>,
 }
 
@@ -125,7 +126,8 @@ pub fn check(config: &NodeConfig, own: Own<'_>) -> Result<Checked, ConfigProblem
     Ok(Checked { node_id: config.node_id.clone(), address, wireguard, keeper, cluster })
 }
 
-/// Who owns the cluster now, if its successions began with, or added, the wallet that the image names.
+/// Returns the cluster's current owner. Its successions must begin with, or add, the wallet that the image
+/// names.
 fn owner(config: &NodeConfig, wallet: Option<Address>) -> Result<Option<Owner>, ConfigProblem> {
     let owner = wallet.map(|wallet| Owner::of(wallet, config.successions.as_deref())).transpose();
     let owner = owner.map_err(ConfigProblem::Successions)?;
@@ -138,7 +140,8 @@ fn owner(config: &NodeConfig, wallet: Option<Address>) -> Result<Option<Owner>, 
     Ok(owner)
 }
 
-/// Where the owner admits each node, he did so with this one and with every peer that it gets.
+/// If the configuration has an admission, verifies that the owner admitted this node and each of its
+/// WireGuard peers, and returns the cluster's ID.
 fn cluster(
     config: &NodeConfig,
     wireguard: &WgConfig,
@@ -163,7 +166,8 @@ fn cluster(
     Ok(Some(cluster.clone()))
 }
 
-/// Guardians when there are enough of them, else the owner's wallet, when the gateway knows its key.
+/// Chooses who keeps the volume key: the guardians if there are enough of them, and otherwise the owner's
+/// wallet, whose public key the gateway must then have sent.
 fn keeper(
     config: &NodeConfig,
     guardians: Vec<Guardian>,
@@ -172,7 +176,7 @@ fn keeper(
     let count = guardians.len();
     let Err(too_few) = Threshold::for_guardians(count) else { return Ok(Keeper::Guardians(guardians)) };
     let Some(text) = &config.owner_public_key else { return Err(ConfigProblem::Guardians(count, too_few)) };
-    // After a succession the gateway's key is the founder's, which may be lost.
+    // After a succession, seal to a current wallet. The gateway sends the founder's key, which may be lost.
     if let Some(holder) = owner.and_then(|owner| owner.holders().first()) {
         return Ok(Keeper::Wallet(holder.seal_to));
     }
@@ -195,7 +199,7 @@ fn check_wireguard_peers(
     if wireguard.peers.iter().any(|peer| peer.public_key == key.public()) {
         return Err(ConfigProblem::OwnKey);
     }
-    // A whole network that contains us is fine (the longer prefix wins), our very address is not.
+    // A peer may claim a network that contains this node, since the longer prefix wins, but not its address.
     let own = Ipv4Net::from(own_ip);
     let mut claimed = wireguard.peers.iter().flat_map(|peer| &peer.allowed_ips);
     if claimed.any(|prefix| prefix.trunc() == own) {

@@ -66,7 +66,7 @@ fn the_owners_wallet_keeps_the_key_while_there_are_too_few_guardians_and_nobody_
     nonsense.owner_public_key = Some("04".into());
     assert!(refused(&nonsense, named).contains("owner_public_key"));
     assert!(refused(&config(2), named).contains("2 guardians"));
-    // Enough guardians: the wallet is not asked to keep anything.
+    // With enough guardians, the key is split among them and not sealed to the wallet.
     let mut enough = config(3);
     enough.owner_public_key = Some(wallet(7).to_string());
     let checked = check(&enough, own(&key, 1)).unwrap_or_else(|error| panic!("{error}"));

@@ -1,18 +1,20 @@
-//! Registration codes: what a person reads from the console and types elsewhere. An identifier, not a secret, in
-//! the WebSocket mode; the key of the seal in the compatibility mode `sealed-push`.
+//! Registration codes, which the operator reads from the console and types into the CLI. In the WebSocket
+//! mode a code only identifies the node. In the compatibility mode `sealed-push` it is a secret, from which
+//! the encryption key is derived.
 
 use std::time::Duration;
 
-/// Crockford's base32: no I, L, O, U, so nothing is misread.
+/// Crockford's base32 alphabet, which omits I, L, O and U so that no character is misread.
 const ALPHABET: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 /// Characters of a code in the WebSocket mode.
 pub const CODE_CHARS: usize = 8;
 /// Bytes behind a code in the sealed-push mode; shown as twice as many hex characters.
 const SEALED_CODE_BYTES: usize = 10;
-/// How long a code is valid. Longer than any enrollment takes, short enough that a forgotten node's code dies.
+/// How long a code is valid. This is longer than any enrollment takes, but lets a forgotten node's code
+/// expire.
 pub const LIFETIME: Duration = Duration::from_secs(3600);
 
-/// 8 random characters, 40 bits.
+/// Returns 8 random characters (40 bits).
 pub fn registration_code() -> Result<String, getrandom::Error> {
     let mut random = [0_u8; CODE_CHARS];
     orama_runtime::fill_random(&mut random)?;
@@ -20,7 +22,7 @@ pub fn registration_code() -> Result<String, getrandom::Error> {
     Ok(random.iter().map(|byte| char::from(ALPHABET[usize::from(byte % 32)])).collect())
 }
 
-/// 20 random lowercase hex characters, 80 bits.
+/// Returns 20 random lowercase hex characters (80 bits).
 pub fn sealed_push_code() -> Result<String, getrandom::Error> {
     let mut random = [0_u8; SEALED_CODE_BYTES];
     orama_runtime::fill_random(&mut random)?;

@@ -1,5 +1,6 @@
-//! The first node of a cluster, seen from the actor: a configuration that the owner's wallet signed over this node's
-//! one-time key goes the way of one from a gateway. Judging it is `genesis_check`, the HTTP is `page`.
+//! The enroll actor's handling of a cluster's genesis node. The owner signs a configuration together with
+//! this node's one-time key, and it is then provisioned like one from a gateway. `genesis_check` validates
+//! the request, and `page` serves the HTTP routes.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -23,12 +24,12 @@ use super::{Agreed, EnrollActor};
 use crate::supervise::lock;
 use crate::unlock::Keeper;
 
-/// Steps that are kept for whoever asks; provisioning has nine.
+/// The most progress steps that are kept for the progress page. Provisioning has nine.
 const STEPS_MAX: usize = 32;
 /// How long the CLI may take to write the agent token to its disk.
 const RECEIPT_LIMIT: Duration = Duration::from_secs(60);
 
-/// What the page shows of a provisioning that the owner began.
+/// The progress of a genesis enrollment, shared between the actor and the HTTP server.
 #[derive(Clone)]
 pub struct Progress {
     shown: Arc<Mutex<GenesisProgress>>,
@@ -51,7 +52,8 @@ impl Progress {
         self.awaits_receipt.send_replace(false);
     }
 
-    /// The token cannot be fetched once the port has closed, and without it nobody could reach the node.
+    /// Waits until the CLI confirms that it has stored the agent token, if it promised to. The token cannot
+    /// be fetched once the port has closed, and without it the operator could not reach the node.
     pub(super) async fn await_receipt(&self) -> Result<(), String> {
         let mut awaits = self.awaits_receipt.subscribe();
         let has_come = tokio::time::timeout(RECEIPT_LIMIT, awaits.wait_for(|awaits| !awaits)).await.is_ok();
@@ -75,7 +77,7 @@ impl Progress {
         }
     }
 
-    /// Only what the owner began is the owner's business here.
+    /// Records a failure, but only during a genesis enrollment. A gateway's enrollment is not reported here.
     pub(super) fn failed(&self, why: &str) {
         let mut progress = lock(&self.shown);
         if progress.state == GenesisState::Enrolling {
@@ -86,20 +88,20 @@ impl Progress {
     }
 }
 
-/// A request that says it comes from the owner.
+/// A genesis request that claims to come from the owner. Its signature has not been verified yet.
 #[derive(Message)]
 #[rtype(result = "Result<GenesisAccepted, GenesisRefused>")]
 pub struct EnrollGenesis(pub GenesisRequest);
 
-/// The same from a CLI that takes part in the checks before formatting.
+/// Like [`EnrollGenesis`], from a CLI that takes part in the checks before formatting.
 #[derive(Message)]
 #[rtype(result = "Result<GenesisAccepted, GenesisRefused>")]
 pub(super) struct EnrollGenesisChecked {
     pub request: GenesisRequest,
     pub clock: Option<OtherClock>,
-    /// Whether it will make a WireGuard handshake when the node asks for one.
+    /// Whether the CLI will make a WireGuard handshake when the node asks for one.
     pub handshake: bool,
-    /// Whether it will confirm that it has stored the agent token.
+    /// Whether the CLI will confirm that it has stored the agent token.
     pub receipt: bool,
 }
 
@@ -122,11 +124,11 @@ pub enum GenesisRefused {
 }
 
 impl EnrollActor {
-    /// What the page offers; none if the node has no owner.
+    /// Returns the genesis offer for the enrollment page, or `None` if the node has no owner.
     pub(super) fn offer(&mut self) -> Option<GenesisOffer> {
         let owner = self.settings.owner?;
         if self.one_time_key.is_none() {
-            // Its secret half is dropped here: the key only has to be one that nobody saw before.
+            // The key is only a nonce, so its secret half is dropped here.
             match SecretKey::generate() {
                 Ok(key) => self.one_time_key = Some(key.public_key().into()),
                 Err(error) => tracing::error!("cannot generate a one-time key: {error}"),
@@ -147,7 +149,7 @@ impl EnrollActor {
         let (wireguard, now_unix_seconds) = (key.public(), orama_runtime::unix_seconds());
         let expected = Expected { owner, one_time_key, wireguard, overlay: self.overlay, now_unix_seconds };
         let accepted = genesis_check::judge(&asked.request, &expected).map_err(GenesisRefused::Problem)?;
-        // Only the owner is told about the machine.
+        // Report preflight failures only after the signature check, so that only the owner learns them.
         fitness.map_err(GenesisRefused::Unfit)?;
         let own = PrivateKey::from_bytes(Zeroizing::new(*key.expose()));
         let agent_token = AgentToken::generate().map_err(GenesisRefused::Token)?;
@@ -164,14 +166,14 @@ impl EnrollActor {
 }
 
 fn agreed(accepted: Accepted, own: PrivateKey, agent_token: AgentToken) -> Result<Agreed, GenesisRefused> {
-    // As random as a volume key, and nobody else's: the cluster begins here.
+    // The genesis node generates the cluster secret itself. It has 256 random bits, like a volume key.
     let secret = SecretKey::generate().map_err(GenesisRefused::Random)?.expose();
     let digits = base16ct::lower::encode_string(&*secret);
     let Accepted { node_id, address, listen_port, operator, owner, .. } = accepted;
     let (private_key, listen_port) = (Some(own), Some(listen_port));
     let wireguard = WgConfig { private_key, addresses: vec![address], listen_port, peers: vec![operator] };
     Ok(Agreed {
-        // The first peer list names the cluster.
+        // The cluster's ID is not known yet. It arrives with the first peer list.
         node: Checked { node_id, address, wireguard, keeper: Keeper::Wallet(owner), cluster: None },
         cluster_secret: Redacted::new(digits),
         agent_token,
@@ -197,7 +199,7 @@ impl Handler<EnrollGenesisChecked> for EnrollActor {
         let accepted = self.consider_genesis(&asked).inspect_err(|refused| {
             tracing::warn!("genesis enrollment refused: {}", crate::describe(refused));
         })?;
-        // Used up: the same statement is a replay from here on, also after a failure.
+        // Discard the one-time key, so that the statement cannot be replayed even if provisioning fails.
         self.one_time_key = None;
         self.progress.begin(accepted.agent_token_sealed.clone(), asked.receipt);
         self.console.line("the owner's wallet enrolls this node");

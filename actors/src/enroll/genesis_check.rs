@@ -1,5 +1,6 @@
-//! Judges the enrollment of a cluster's first node: did the owner's wallet sign this very statement, for this very node
-//! and this very configuration, and is the configuration sound. Pure: time and keys are passed in.
+//! Validates the enrollment request for a cluster's genesis node. The owner must have signed the statement,
+//! the statement must name this node and this configuration, and the configuration must be sound. This module
+//! does no I/O: the time and the keys are passed in.
 
 use std::net::Ipv4Addr;
 
@@ -13,12 +14,13 @@ use orama_wallet::{
 };
 use sha2::{Digest, Sha256};
 
-/// How far ahead a statement may be valid, seconds: clocks of new machines are wrong, but a statement is no bearer bond.
+/// How far in the future a statement may expire. A day allows for the wrong clocks of new machines, while a
+/// leaked statement does not stay usable for long.
 pub(super) const VALIDITY_LIMIT_SECONDS: u64 = 24 * 3600;
-/// Seconds between packets to the operator's machine that keep its way to us open.
+/// The WireGuard keepalive interval, which keeps the path from the operator's machine open.
 const KEEPALIVE_SECONDS: u16 = 25;
 
-/// What this node knows of itself.
+/// The node's own values, against which a request is checked.
 pub struct Expected<'a> {
     pub owner: Address,
     pub one_time_key: &'a OneTimeKey,
@@ -27,14 +29,15 @@ pub struct Expected<'a> {
     pub now_unix_seconds: u64,
 }
 
-/// A signed configuration in which nothing is missing.
+/// A complete configuration whose signature has been verified.
 #[derive(Debug)]
 pub struct Accepted {
     pub node_id: String,
     pub address: Ipv4Net,
     pub listen_port: u16,
     pub operator: PeerConfig,
-    /// The volume key is sealed to it: the sealing key that the statement names, or else its signer.
+    /// The key to which the volume key is sealed: the sealing key that the statement names, or else the
+    /// signer's.
     pub owner: PublicKey,
     pub token_key: PublicKey,
 }
@@ -72,7 +75,7 @@ pub enum GenesisProblem {
 }
 
 impl GenesisProblem {
-    /// Whether the request lacks the owner's word, rather than sense.
+    /// Returns whether the request lacks valid authorization by the owner, as opposed to being malformed.
     pub fn is_unauthorized(&self) -> bool {
         match self {
             Self::Signature(_)
@@ -93,7 +96,7 @@ impl GenesisProblem {
     }
 }
 
-/// The signature first: nothing that the owner did not sign is looked at.
+/// Validates a genesis request. The signature is verified first, so that nothing unsigned is parsed.
 pub fn judge(request: &GenesisRequest, expected: &Expected) -> Result<Accepted, GenesisProblem> {
     let signature: Signature = request.signature.parse().map_err(GenesisProblem::Signature)?;
     let owner = signature.recover(&request.statement).map_err(GenesisProblem::Recover)?;
@@ -137,12 +140,12 @@ fn judge_statement(statement: &Genesis, expected: &Expected) -> Result<(), Genes
     Ok(())
 }
 
-/// Whether a statement that is valid until then counts now.
+/// Returns whether `until` is in the future, but no more than [`VALIDITY_LIMIT_SECONDS`] away.
 pub(super) fn is_valid(until: UtcSeconds, now: u64) -> bool {
     (1..=VALIDITY_LIMIT_SECONDS).contains(&until.unix_seconds().saturating_sub(now))
 }
 
-/// What this node's clock says, for a message.
+/// Formats the node's time for an error message.
 pub(super) fn clock(unix_seconds: u64) -> String {
     match UtcSeconds::from_unix_seconds(unix_seconds) {
         Some(now) => now.to_string(),
@@ -192,7 +195,7 @@ fn accept(
         listen_port: configuration.listen_port,
         operator: PeerConfig {
             public_key: operator_key,
-            // It calls us, from wherever it is.
+            // The operator's machine starts the handshake, from an address that is not known in advance.
             endpoint: None,
             allowed_ips: vec![Ipv4Net::from(operator_ip)],
             keepalive_seconds: KEEPALIVE_SECONDS,

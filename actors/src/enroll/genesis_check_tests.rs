@@ -1,4 +1,4 @@
-//! A sound request passes; each thing that can be wrong with it is found by itself.
+//! Tests that a valid genesis request is accepted, and that each possible fault is detected on its own.
 
 use orama_mesh::MESH_NETWORK;
 use orama_wallet::SecretKey;
@@ -69,7 +69,8 @@ impl Fixture {
     }
 }
 
-/// The words of the problem, and whether it is one of authority.
+/// Asserts that the request is refused with a message containing `words`. `authority` is whether the problem
+/// must count as missing authorization.
 fn refused(fixture: &Fixture, request: &GenesisRequest, authority: bool, words: &str) {
     let problem = fixture.judge(request).expect_err(words);
     let text = crate::describe(&problem);
@@ -120,7 +121,7 @@ fn a_statement_for_another_node_or_another_time_is_refused() {
     let fixture = Fixture::new();
     let text = serde_json::to_string(&fixture.configuration).unwrap();
     let mut statement = fixture.statement(&text);
-    // What a replay of an earlier enrollment looks like: the key was used up.
+    // This is how a replayed statement looks: it names a one-time key that the node no longer has.
     statement.one_time_key = SecretKey::from_bytes(&[0x44; 32]).unwrap().public_key().into();
     refused(&fixture, &fixture.signing(&statement, text.clone()), true, "one-time key");
     let mut statement = fixture.statement(&text);

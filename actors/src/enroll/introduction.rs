@@ -1,5 +1,6 @@
-//! The gateway that the owner's wallet names in place of the image's: that of a cluster which began after the image was made.
-//! The key of an invite may do so too, but only for the cluster that the owner signed it for.
+//! Lets the owner point a node at another gateway than the one in its image, which is needed for a cluster
+//! that was created after the image was built. An invite's key may do so too, but only for the cluster that
+//! the owner signed the invite for.
 
 use actix::{Context, Handler, Message};
 use orama_mesh::PublicKey;
@@ -15,7 +16,7 @@ use super::machine::{Event, Phase};
 use super::pinned_tls::Pin;
 use super::recovery::Expected;
 
-/// Calls this gateway from now on, until the next boot.
+/// Asks the node to connect to this gateway from now until the next boot.
 #[derive(Message)]
 #[rtype(result = "Result<(), IntroductionRejected>")]
 pub struct UseGateway(pub GatewayIntroduction);
@@ -44,7 +45,7 @@ pub enum IntroductionRejected {
     Time { until: UtcSeconds, now: String },
 }
 
-/// The signature first: nothing that the owner did not sign is looked at.
+/// Validates an introduction. The signature is verified first, so that no unsigned statement is parsed.
 fn judge(
     introduction: &GatewayIntroduction,
     owner: &Address,
@@ -92,7 +93,7 @@ impl Handler<UseGateway> for EnrollActor {
         })?;
         let (url, pin) = (gateway.url.to_string(), Pin::Fingerprint(gateway.certificate));
         if self.owner_named && self.gateway == Some((url.clone(), pin.clone())) {
-            // Said twice, perhaps by a neighbour who read it: what goes on is not disturbed.
+            // This is a repeat, possibly replayed by an eavesdropper, so it must not reset the connection.
             return Ok(());
         }
         self.console.line(&format!("the owner's wallet names the gateway {url}"));

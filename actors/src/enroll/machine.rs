@@ -1,14 +1,15 @@
-//! The node's side of an enrollment as a pure function `step(state, event, jitter)`. Owns when to connect, when a code is
-//! replaced and what is said to the gateway; knows no socket, no clock and no content of a configuration.
+//! The node's side of an enrollment, as a pure function `step(state, event, jitter)`. It decides when to
+//! connect, when to replace the code and what to send to the gateway. It uses no socket or clock, and does
+//! not see the content of a configuration.
 
 use std::time::Duration;
 
 use orama_failure::{jittered, pause};
 
-/// First and longest pause before the gateway is called again.
+/// The first pause before reconnecting to the gateway. The pause grows up to [`RECONNECT_LONGEST`].
 pub const RECONNECT_FIRST: Duration = Duration::from_secs(1);
 pub const RECONNECT_LONGEST: Duration = Duration::from_secs(30);
-/// Largest part of a pause that jitter adds or takes, percent: a rack that is switched on at once spreads out.
+/// The most that jitter lengthens or shortens a pause. It spreads out nodes that were powered on together.
 pub const JITTER_PERCENT: u32 = 20;
 
 /// ```text
@@ -20,7 +21,7 @@ pub const JITTER_PERCENT: u32 = 20;
 ///   Offline, Greeting, Waiting ── the owner signed ──► Provisioning
 ///   Offline, Greeting, Waiting ── another gateway is named ──► Offline
 /// ```
-/// A lost socket does not stop a provisioning: the operator has been answered, the volume is being made.
+/// Losing the socket does not stop provisioning: the operator has had a reply and the volume is being made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     /// Enrollment mode is off.
@@ -31,7 +32,7 @@ pub enum Phase {
     /// The configuration is accepted and the gateway has to store the node's row.
     Agreed,
     Provisioning,
-    /// For good.
+    /// The node is enrolled. This phase is final.
     Done,
 }
 
@@ -40,9 +41,10 @@ pub struct State {
     pub phase: Phase,
     /// Whether a socket to the gateway is open.
     pub connected: bool,
-    /// Failed calls since the gateway last acknowledged a hello.
+    /// The number of failed connections since the gateway last acknowledged a hello.
     pub failures: u32,
-    /// No socket at all: the compatibility mode, in which the gateway comes to us.
+    /// Whether this is the compatibility mode, in which the gateway connects to the node and no socket is
+    /// used.
     pub push_only: bool,
 }
 
@@ -56,9 +58,9 @@ pub enum Event {
     Rejected,
     ConfigGood,
     ConfigBad(String),
-    /// Another gateway is to be called, from now on.
+    /// The owner has named another gateway to connect to.
     GatewayNamed,
-    /// The owner's wallet configures the node; no gateway has a part in it.
+    /// The owner has signed a genesis configuration, so the node enrolls without a gateway.
     OwnerSigned,
     Registered,
     Aborted,
@@ -69,7 +71,7 @@ pub enum Event {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Make and show a new code; the old one is worth nothing from now on.
+    /// Generate and show a new code, which invalidates the old one.
     NewCode,
     Connect,
     HangUp,
@@ -94,7 +96,7 @@ impl State {
     }
 }
 
-/// `jitter` is any number; only its remainder is used.
+/// Returns the next state and the actions to take. `jitter` is a random number for the reconnect pause.
 pub fn step(state: State, event: Event, jitter: u32) -> (State, Vec<Action>) {
     let waits = matches!(state.phase, Phase::Greeting | Phase::Waiting | Phase::Agreed);
     match (state.phase, event) {
@@ -113,7 +115,7 @@ pub fn step(state: State, event: Event, jitter: u32) -> (State, Vec<Action>) {
         (Phase::Greeting, Event::Acknowledged) => (State { failures: 0, ..state }.to(Phase::Waiting), vec![]),
         (Phase::Greeting, Event::Rejected) => (state, vec![Action::NewCode, Action::Hello]),
         (Phase::Waiting, Event::ConfigGood) => (state.to(Phase::Agreed), vec![Action::Accept]),
-        // The compatibility mode: the answer to the push is the acceptance, and nothing is registered after it.
+        // In the compatibility mode the HTTP response is the acceptance, and no `Registered` follows.
         (Phase::Offline, Event::ConfigGood) if state.push_only => {
             (state.to(Phase::Provisioning), vec![Action::Provision])
         }
@@ -126,7 +128,7 @@ pub fn step(state: State, event: Event, jitter: u32) -> (State, Vec<Action>) {
         }
         (Phase::Waiting, Event::ConfigBad(why)) => (state, vec![Action::Refuse(why)]),
         (Phase::Agreed, Event::Registered) => (state.to(Phase::Provisioning), vec![Action::Provision]),
-        // The gateway ends the socket after an abort; what follows is the way of a lost one.
+        // After an abort the socket is closed, and the resulting `Lost` event schedules a reconnect.
         (_, Event::Aborted) if waits => (state, vec![Action::HangUp]),
         (Phase::Offline, Event::CodeExpired) => (state, vec![Action::NewCode]),
         (Phase::Greeting | Phase::Waiting, Event::CodeExpired) => {
@@ -139,7 +141,8 @@ pub fn step(state: State, event: Event, jitter: u32) -> (State, Vec<Action>) {
             (state.to(Phase::Greeting), vec![Action::SayFailed(why), Action::NewCode, Action::Hello])
         }
         (Phase::Provisioning, Event::ProvisioningFailed(_)) => open(state),
-        // Said out of turn: the gateway is confused or not ours. A new socket starts from a known place.
+        // The message is out of order, so the gateway is faulty or an impostor. Reconnecting resets the
+        // protocol.
         (
             Phase::Greeting | Phase::Waiting | Phase::Agreed,
             Event::Acknowledged

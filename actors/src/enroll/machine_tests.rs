@@ -96,8 +96,8 @@ fn any_event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
-    /// Whatever a gateway says in whatever order: a volume is made only after a good configuration and the gateway's
-    /// word, and a node that is done stays done.
+    /// For any order of gateway messages, the volume is formatted only after a good configuration and
+    /// `Registered`, and the phase `Done` is never left.
     #[test]
     fn no_order_of_messages_formats_a_volume_too_early(
         events in proptest::collection::vec(any_event(), 0..60),

@@ -24,7 +24,7 @@ fn serve_code() -> Served {
     Served { address, handle }
 }
 
-/// Sends bytes and reads to the end, on a blocking thread: a person's raw socket.
+/// Sends a raw request from a blocking thread, and returns everything that the server sends back.
 async fn raw(address: SocketAddr, request: &'static str) -> String {
     let exchange = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address).unwrap();
@@ -81,7 +81,7 @@ async fn a_slow_client_and_an_endless_head_are_cut_off() {
         let mut stream = TcpStream::connect(address).unwrap();
         stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nX-Long: ").unwrap();
         let block = [b'a'; 16 * 1024];
-        // A server that reads on for ever would take all of it.
+        // A server without a limit on the request head would accept all 64 MiB.
         (0..4096).take_while(|_| stream.write_all(&block).is_ok()).count()
     });
     let (slow, endless) = tokio::join!(slow, endless);

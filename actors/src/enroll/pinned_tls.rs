@@ -1,6 +1,6 @@
-//! TLS to a server that is known by its certificate authority or by the fingerprint of its certificate, such as the
-//! gateway that enrolls this node. No public authority is trusted. A server that only serves signed
-//! files may have any certificate. Opens no connection.
+//! TLS client configurations for a server that is pinned by its certificate authority or by its certificate's
+//! fingerprint, such as the gateway that enrolls this node. No public authority is trusted. A server that
+//! only serves signed files may have any certificate. This module opens no connection.
 
 use orama_config::trust;
 use rustls::{CertificateError, ClientConfig};
@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 /// Most certificates that an authority file may hold.
 const AUTHORITIES_MAX: usize = 16;
 
-/// How the gateway is known.
+/// How the gateway's certificate is verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Pin {
     /// PEM text of the only certificate authorities that may have signed the gateway's certificate.
@@ -55,7 +55,7 @@ impl Pin {
                 trust::only(listed).map_err(PinError::Authority)?
             }
             &Self::Fingerprint(digest) => trust::checked_by(Box::new(move |own, _, _, _| {
-                // Both sides are public, so a plain comparison leaks nothing.
+                // Both digests are public, so the comparison need not be constant-time.
                 let is_pinned = <[u8; 32]>::from(Sha256::digest(own)) == digest;
                 is_pinned.then_some(()).ok_or(CertificateError::ApplicationVerificationFailure.into())
             }))
@@ -67,7 +67,8 @@ impl Pin {
     }
 }
 
-/// For servers that hand on what others signed, and are told no secret: whoever answers will do.
+/// Returns a configuration that accepts any certificate. Use it only for servers whose content is signed
+/// separately and to which no secret is sent.
 pub(crate) fn any_certificate() -> Result<ClientConfig, PinError> {
     trust::checked_by(Box::new(|_, _, _, _| Ok(()))).map_err(PinError::Tls)
 }

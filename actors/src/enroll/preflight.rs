@@ -1,6 +1,6 @@
-//! What would strand a node once it is formatted, checked while it can still be fixed: an uplink inside the mesh network,
-//! a wrong clock, too little disk or memory, and blocked UDP. The configuration itself is judged in `check`.
-//! Messages stay below the 200 characters that the enrollment port passes on.
+//! Checks before formatting for problems that would leave a node unusable: an uplink inside the mesh network,
+//! a wrong clock, too little disk or memory, and blocked UDP. `check` validates the configuration itself.
+//! Messages must stay below 200 characters, at which the enrollment port truncates them.
 
 use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Arc;
@@ -14,16 +14,18 @@ use crate::describe;
 use crate::supervise::Link;
 use crate::wg::{GetWireguard, WgActor};
 
-/// As for the alarm `clock`. Peers reject the handshakes of a node whose clock is set back, for as long as it was ahead.
+/// The largest accepted clock skew, the same as for the `clock` alarm. If a node's clock is later set back,
+/// peers reject its handshakes for as long as it was ahead.
 const SKEW_LIMIT: Duration = Duration::from_secs(300);
-/// The agent keeps a quarter of a small volume for its logs and a release's pieces, and each service needs 16 MiB to start.
+/// The smallest usable data partition. The agent reserves a quarter of a small volume for its logs and a
+/// release's pieces, and each service needs 16 MiB to start.
 pub const DATA_BYTES_MIN: u64 = 128 << 20;
-/// The eight shipped services and the kernel use about 450 MiB when idle.
+/// The memory assumed per service. The eight shipped services and the kernel use about 450 MiB when idle.
 const MEMORY_PER_SERVICE_BYTES: u64 = 64 << 20;
-/// WireGuard repeats a handshake every 5 s.
+/// How long to wait for the first handshake. WireGuard retries a handshake every 5 s.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// RFC 863.
+/// The port of the discard protocol (RFC 863).
 const DISCARD_PORT: u16 = 9;
 
 /// Describes the machine as it is at the time of the call.
@@ -31,10 +33,10 @@ pub type Survey = Arc<dyn Fn() -> Conditions + Send + Sync>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Conditions {
-    /// How the uplink overlaps the mesh network, with the fix.
+    /// If the uplink overlaps the mesh network, a message that describes the overlap and its fix.
     pub overlap: Option<String>,
     pub clock_is_synchronized: bool,
-    /// None where disk and memory are another system's.
+    /// The machine's memory and disk space, or `None` if another operating system manages them.
     pub capacity: Option<Capacity>,
     /// See [`memory_needed`].
     pub memory_needed_bytes: u64,
@@ -47,7 +49,8 @@ pub struct Capacity {
     pub data_bytes: Result<u64, String>,
 }
 
-/// The clock of whoever enrolls the node. It keeps running if the node's own clock is stepped.
+/// The clock of the gateway or CLI that enrolls the node. It advances with the monotonic clock, so stepping
+/// the node's own clock does not affect it.
 #[derive(Clone, Copy, Debug)]
 pub struct OtherClock {
     said: SystemTime,
@@ -59,7 +62,7 @@ impl OtherClock {
         Self { said: now, at: orama_runtime::now() }
     }
 
-    /// By how much this machine's clock differs, and in which direction.
+    /// Returns by how much this machine's clock differs, and whether it is ahead or behind.
     fn skew(self) -> Option<(Duration, &'static str)> {
         let other = self.said.checked_add(orama_runtime::elapsed(self.at))?;
         Some(match orama_runtime::system_time().duration_since(other) {
@@ -69,7 +72,7 @@ impl OtherClock {
     }
 }
 
-/// The least memory with which these services start. Their limits add up to much more.
+/// Returns the least memory with which these services start. Their cgroup limits add up to much more.
 pub fn memory_needed(policies: &[Arc<Policy>]) -> u64 {
     let limits = policies.iter().map(|policy| policy.cgroup.memory_bytes.unwrap_or(u64::MAX));
     limits.map(|limit| limit.min(MEMORY_PER_SERVICE_BYTES)).sum()
@@ -98,7 +101,8 @@ pub enum Unfit {
     Memory { found: u64, needed: u64 },
 }
 
-/// A node that agrees with its time servers is right, whatever the other clock says.
+/// Returns the first problem that makes the machine unfit. Clock skew is ignored if the node is synchronized
+/// with its time servers, since the other clock must then be the wrong one.
 pub(super) fn judge(conditions: Conditions, other: Option<OtherClock>) -> Result<(), Unfit> {
     if let Some(overlap) = conditions.overlap {
         return Err(Unfit::Overlap(overlap));
@@ -123,11 +127,11 @@ pub(super) fn judge(conditions: Conditions, other: Option<OtherClock>) -> Result
     }
 }
 
-/// The proof that UDP passes in both directions.
+/// A check that waits for a WireGuard handshake, which proves that UDP passes in both directions.
 pub(super) struct Handshake {
     own: Ipv4Addr,
     port: u16,
-    /// Mesh addresses of the peers that have an endpoint; the others call this node.
+    /// The mesh addresses of the peers that have an endpoint. The other peers must contact this node first.
     called: Vec<Ipv4Addr>,
 }
 
@@ -138,7 +142,8 @@ impl Handshake {
         Self { own, port: config.listen_port.unwrap_or(WIREGUARD_PORT), called }
     }
 
-    /// With any peer: only the enrolling gateway, or the operator's machine, knows the node yet.
+    /// Waits for a handshake with any one peer. Only the enrolling gateway, or the operator's machine, knows
+    /// this node yet.
     pub async fn wait(&self, wg: &Link<WgActor>) -> Result<(), String> {
         let (end, mut has_called) = (orama_runtime::now() + HANDSHAKE_LIMIT, false);
         loop {
@@ -163,12 +168,13 @@ impl Handshake {
         }
     }
 
-    /// WireGuard begins a handshake only when it has a packet to send, and a peer need not have a keepalive.
+    /// Sends an empty datagram to each peer. WireGuard starts a handshake only when it has a packet to send,
+    /// and a peer may have no keepalive.
     fn call(&self) -> std::io::Result<()> {
         let socket = UdpSocket::bind((self.own, 0))?;
         socket.set_nonblocking(true)?;
         for peer in &self.called {
-            // One that cannot be called is as good as one that does not answer.
+            // A send error is treated like a peer that does not answer.
             let _ = socket.send_to(&[], (*peer, DISCARD_PORT));
         }
         Ok(())

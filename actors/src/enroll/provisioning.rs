@@ -1,5 +1,6 @@
-//! The enroll actor's part in provisioning: the boot actor's leave, the interface, the volume, and what the operator
-//! hears of it. Also what a new generation of the actor does about a provisioning that its predecessor began.
+//! The enroll actor's part in provisioning. It gets the boot actor's permission, brings up the interface, has
+//! the volume created and reports progress to the operator. It also handles a restart of the actor in the
+//! middle of provisioning.
 
 use std::time::Duration;
 
@@ -21,10 +22,10 @@ use crate::unlock::{FindGuardians, Keeper, NodeSetup, Provision, Recovered, Reco
 use crate::wg::BringUp;
 use crate::wg::mesh_state;
 
-/// Names of steps that may wait for the socket: provisioning has nine.
+/// The capacity of the queue of progress steps. Provisioning has nine.
 const STEPS: usize = 16;
-/// How long a new generation waits for the end of a provisioning that its predecessor began: formatting a slow disk
-/// and storing at slow guardians, with room.
+/// How long a restarted actor waits for a provisioning that began before the restart. It allows, with a
+/// margin, for formatting a slow disk and storing shares at slow guardians.
 const PREDECESSOR_PATIENCE: Duration = Duration::from_secs(300);
 
 impl EnrollActor {
@@ -55,7 +56,8 @@ impl EnrollActor {
         let (links, genesis) = (self.links.clone(), self.progress.clone());
         let gateway_url = self.gateway_url().unwrap_or_else(|| "none".to_owned());
         let work = async move {
-            // Steps are forwarded while the work goes on, and the last of them before its end is told.
+            // Progress is forwarded concurrently. The join ensures that the last step is sent before the
+            // result.
             let run = async {
                 genesis.await_receipt().await?;
                 run(&links, agreed, seal, gateway_url, peer_wait, progress).await
@@ -80,13 +82,14 @@ impl EnrollActor {
         }));
     }
 
-    /// For the provisioning: to whom the key is sealed once more. For us: who gives that away, and where it comes from.
+    /// Sets up the export of the recovery key, if one was requested. The `RecoverySeal` tells provisioning
+    /// whom to seal the key to. The `Answerer` sends the gateway the sealed key that arrives on the receiver.
     fn recovery(
         &mut self,
         agreed: &mut Agreed,
     ) -> Option<(RecoverySeal, (Answerer, mpsc::Receiver<Recovered>))> {
         let (wish, own) = (agreed.recovery.take()?, agreed.node.wireguard.private_key.as_ref()?);
-        // One key is sealed.
+        // Provisioning seals exactly one key.
         let (give, keys) = mpsc::channel(1);
         let (kept, waits) = oneshot::channel();
         self.recovery_kept = Some(kept);
@@ -95,7 +98,7 @@ impl EnrollActor {
         Some((seal, (Answerer::new(wish, own, answer, self.outgoing.clone(), waits), keys)))
     }
 
-    /// A new generation after a panic: the phase says where the node stands.
+    /// Continues from the node's boot phase when the actor is restarted after a panic.
     pub(super) fn resume(&mut self, context: &mut Context<Self>) {
         match self.links.facts.node().phase {
             boot::Phase::Enrolling => self.apply(Event::Open, context),
@@ -104,8 +107,8 @@ impl EnrollActor {
         }
     }
 
-    /// The unlock actor may still be at work and will tell the boot actor when it succeeds. Only if nothing comes is
-    /// the provisioning called failed.
+    /// Waits for a provisioning that began before this actor was restarted. The unlock actor may still be
+    /// working on it and notifies the boot actor on success, so a failure is reported only after a timeout.
     fn await_predecessor(&self, context: &mut Context<Self>) {
         let links = self.links.clone();
         let waited = async move {
@@ -146,7 +149,7 @@ async fn run(
     let peers = mesh_state::peer_states(&wireguard);
     let listen_port = wireguard.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
     let Some(private_key) = wireguard.private_key.take() else { return Err("no WireGuard key".into()) };
-    // The interface and the volume each get a copy, and wipe it.
+    // The interface and the volume each get a copy of the key, which is wiped when dropped.
     wireguard.private_key = Some(copy(&private_key));
     let mut setup = NodeSetup {
         node_id,

@@ -1,5 +1,6 @@
-//! The compatibility mode `sealed-push`, seen from the actor: a request whose body decrypts with the code
-//! is a configuration. The seal is `sealed_push`, the HTTP is `page`.
+//! The enroll actor's handling of the compatibility mode `sealed-push`, in which a request that decrypts with
+//! the registration code is taken as the configuration. `sealed_push` has the encryption, and `page` the HTTP
+//! route.
 
 use actix::{Context, Handler, Message};
 use orama_protocol::Redacted;
@@ -12,7 +13,7 @@ use super::machine::{Event, Phase};
 use super::sealed_push::{Seal, SealError};
 use super::{EnrollActor, EnrollMode};
 
-/// A sealed configuration; the answer is sealed the same way.
+/// An encrypted configuration. The response is encrypted with the same key.
 #[derive(Message)]
 #[rtype(result = "Result<String, PushRefused>")]
 pub struct SealedPush {
@@ -37,7 +38,7 @@ pub enum PushRefused {
     Answer(#[source] SealError),
 }
 
-/// What an existing gateway reads.
+/// The response body that upstream's gateway expects.
 #[derive(Serialize)]
 struct PushAnswer<'a> {
     status: &'static str,
@@ -60,7 +61,7 @@ impl Handler<SealedPush> for EnrollActor {
         if self.state.phase != Phase::Offline {
             return Err(PushRefused::NotNow);
         }
-        // Upstream's gateway discards the reason, and reports every 400 as a wrong code.
+        // The reason is printed on the console, since upstream's gateway reports every 400 as a wrong code.
         serde_json::from_slice::<NodeConfig>(&plain)
             .map_err(|error| PushRefused::Malformed { line: error.line(), column: error.column() })
             .and_then(|config| self.consider(config, None).map_err(PushRefused::Config))

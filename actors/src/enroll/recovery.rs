@@ -1,5 +1,6 @@
-//! The owner's wish for a recovery key, on a configuration that a gateway brings: judged before anything is formatted,
-//! and answered through the gateway, sealed between this node's WireGuard key and the operator's.
+//! The owner's request for a recovery key during an enrollment through a gateway. The request is validated
+//! before anything is formatted. The reply goes through the gateway, encrypted between this node's WireGuard
+//! key and the operator's.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -22,10 +23,11 @@ use super::genesis_check::{clock, is_valid};
 use crate::admission::following;
 use crate::unlock::{Keeper, Recovered};
 
-/// Seconds between packets to the operator's machine that keep its way to us open.
+/// The WireGuard keepalive interval, which keeps the path from the operator's machine open.
 const KEEPALIVE_SECONDS: u16 = 25;
-/// How long the gateway may take to say that it keeps the answer: its registry may be away while it stores an earlier
-/// step, and again for the answer. A lost gateway is noticed sooner, by its socket.
+/// How long the gateway may take to confirm that it has stored the reply. Its registry may have one outage
+/// while it stores an earlier step, and another for the reply. A dead gateway is noticed sooner, because its
+/// socket closes.
 const KEPT_LIMIT: Duration = orama_protocol::retry::OUTAGE_LIMIT.saturating_mul(3);
 
 #[derive(Debug, thiserror::Error)]
@@ -57,9 +59,10 @@ pub enum RecoveryProblem {
     AddressTaken(Ipv4Addr),
 }
 
-/// A wish that the node will fulfil.
+/// A validated request for a recovery key.
 pub(super) struct Wish {
-    /// The sealing key that the statement names, or else its first signer.
+    /// The key to seal the volume key to: the sealing key that the statement names, or else its first
+    /// signer's.
     pub owner: PublicKey,
     operator: WireguardPublic,
     operator_address: Ipv4Addr,
@@ -70,7 +73,7 @@ pub(super) struct Expected {
     pub owner: Option<Address>,
     pub overlay: Ipv4Net,
     pub now_unix_seconds: u64,
-    /// The configuration's, which have been checked.
+    /// The owner's successions from the configuration, already verified.
     pub successions: Option<String>,
 }
 
@@ -80,7 +83,8 @@ impl Expected {
     }
 }
 
-/// An invite always asks for a recovery key, so a gateway cannot leave that out. `checked` has verified the admission.
+/// Returns the recovery request that applies to this enrollment, if any. An invite always implies one, so a
+/// gateway cannot omit it. The admission must already have been verified, which `checked` attests.
 pub(super) fn wish(
     admission: Option<&Admission>,
     request: Option<&RecoveryRequest>,
@@ -93,7 +97,8 @@ pub(super) fn wish(
     }
 }
 
-/// The signature first: nothing that the owner did not sign is looked at. A good wish adds the operator's peer.
+/// Validates a recovery request and adds the operator's machine as a peer. The signature is verified first,
+/// so that no unsigned statement is parsed.
 pub(super) fn judge(
     request: &RecoveryRequest,
     expected: &Expected,
@@ -117,7 +122,7 @@ pub(super) fn judge(
     grant(statement.operator, sealing_key.unwrap_or(signer), expected, checked)
 }
 
-/// Adds the operator's peer, and has the volume key sealed to `owner`.
+/// Adds the operator's machine as a peer, and arranges for the volume key to be sealed to `owner`.
 fn grant(
     operator: WireguardKey,
     owner: PublicKey,
@@ -132,19 +137,19 @@ fn grant(
     let operator_address = free_address(checked, expected.overlay)?;
     checked.wireguard.peers.push(PeerConfig {
         public_key: operator,
-        // It calls us, from wherever it is.
+        // The operator's machine starts the handshake, from an address that is not known in advance.
         endpoint: None,
         allowed_ips: vec![Ipv4Net::from(operator_address)],
         keepalive_seconds: KEEPALIVE_SECONDS,
     });
-    // The gateway names the wallet, which may be unable to decrypt.
+    // Replace the wallet's key that the gateway named, since that wallet may be unable to decrypt.
     if let Keeper::Wallet(keeper) = &mut checked.keeper {
         *keeper = owner;
     }
     Ok(Wish { owner, operator, operator_address, shared })
 }
 
-/// The last one of the mesh, which gateways do not give to nodes.
+/// Returns the mesh address for the operator's machine: the last one, which gateways never give to a node.
 fn free_address(checked: &Checked, overlay: Ipv4Net) -> Result<Ipv4Addr, RecoveryProblem> {
     if overlay.prefix_len() > 30 {
         return Err(RecoveryProblem::NoAddress(overlay));
@@ -152,14 +157,15 @@ fn free_address(checked: &Checked, overlay: Ipv4Net) -> Result<Ipv4Addr, Recover
     let last = Ipv4Addr::from_bits(overlay.broadcast().to_bits() - 1);
     let host = Ipv4Net::from(last);
     let mut claimed = checked.wireguard.peers.iter().flat_map(|peer| &peer.allowed_ips);
-    // A whole network that contains it is fine: the longer prefix wins.
+    // A peer may claim a network that contains the address, since the longer prefix wins.
     if checked.address.addr() == last || claimed.any(|prefix| *prefix == host) {
         return Err(RecoveryProblem::AddressTaken(last));
     }
     Ok(last)
 }
 
-/// What the answer says beside the sealed key.
+/// Sends the sealed volume key to the operator through the gateway, with the details needed to reach the
+/// node.
 pub(super) struct Answerer {
     wish: Wish,
     node: WireguardPublic,
@@ -169,7 +175,7 @@ pub(super) struct Answerer {
 }
 
 impl Answerer {
-    /// `kept` hears when the gateway has the answer.
+    /// `kept` fires when the gateway confirms that it has stored the reply.
     pub fn new(
         wish: Wish,
         own: &PrivateKey,
@@ -180,10 +186,10 @@ impl Answerer {
         Self { wish, node: own.public(), answer, outgoing, kept }
     }
 
-    /// Gives the sealed key away and tells the provisioning whether it arrived.
+    /// Waits for the sealed key, sends it to the gateway, and reports to provisioning whether it was stored.
     pub async fn hand_out(self, mut keys: mpsc::Receiver<Recovered>) {
         if let Some(Recovered { sealed_key, volume, taken }) = keys.recv().await {
-            // Whoever waits is gone when the provisioning was.
+            // The receiver is gone if provisioning has already ended.
             let _ = taken.send(self.send(sealed_key, volume).await);
         }
     }
@@ -205,7 +211,8 @@ impl Answerer {
     }
 }
 
-/// An answer that has everything but what provisioning makes.
+/// Builds the recovery reply. The volume UUID, sealed key and operator's address are filled in when it is
+/// sent.
 pub(super) fn answer(agreed: &Agreed) -> RecoveryAnswer {
     RecoveryAnswer {
         node_id: agreed.node.node_id.clone(),

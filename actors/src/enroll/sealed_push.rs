@@ -1,5 +1,6 @@
-//! The seal of the compatibility mode `sealed-push`: what upstream's gateway posts to port 9999 and what it gets back.
-//! `base64(nonce ‖ ciphertext ‖ tag)`, AES-256-GCM, key from the registration code. Handles no HTTP.
+//! The encryption of the compatibility mode `sealed-push`, for what upstream's gateway posts to port 9999 and
+//! for the response. The format is `base64(nonce ‖ ciphertext ‖ tag)`, with AES-256-GCM under a key derived
+//! from the registration code. This module handles no HTTP.
 
 use aes_gcm::aead::Aead;
 use aes_gcm::{Aes256Gcm, Key, KeyInit, Nonce};
@@ -9,7 +10,7 @@ use hkdf::Hkdf;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-/// HKDF info: fixed by the gateways that exist.
+/// The HKDF info string. It must match the one in upstream's gateway.
 const INFO: &[u8] = b"orama-enrollment-seal-v1";
 /// Bytes of the nonce in front of the ciphertext.
 const NONCE_BYTES: usize = 12;
@@ -40,7 +41,7 @@ impl Seal {
         Self { cipher: Aes256Gcm::new(key) }
     }
 
-    /// Opens a request body.
+    /// Decrypts a request body.
     pub fn open(&self, body: &str) -> Result<Zeroizing<Vec<u8>>, SealError> {
         let sealed = STANDARD.decode(body.trim()).map_err(SealError::Base64)?;
         let (nonce, rest) =
@@ -49,7 +50,7 @@ impl Seal {
         self.cipher.decrypt(nonce, rest).map(Zeroizing::new).map_err(|_| SealError::Wrong)
     }
 
-    /// Seals an answer under a fresh random nonce.
+    /// Encrypts a response under a fresh random nonce.
     pub fn close(&self, plain: &[u8]) -> Result<String, SealError> {
         let mut nonce = [0; NONCE_BYTES];
         orama_runtime::fill_random(&mut nonce).map_err(SealError::Random)?;
@@ -61,7 +62,7 @@ impl Seal {
 fn derive(code: &str) -> Zeroizing<[u8; 32]> {
     let mut key = Zeroizing::new([0; 32]);
     let derived = Hkdf::<Sha256>::new(None, code.as_bytes()).expand(INFO, &mut *key);
-    // HKDF-SHA256 gives up to 8160 bytes.
+    // Expanding cannot fail, since HKDF-SHA256 yields up to 8160 bytes.
     debug_assert!(derived.is_ok());
     key
 }

@@ -1,5 +1,5 @@
-//! One WebSocket to the gateway: TLS to what the image pins, text frames in and out, pings, and every bound. Knows the
-//! frames' JSON and nothing of what they mean.
+//! The WebSocket to the gateway: pinned TLS, text frames, pings, and all size and time limits. This module
+//! parses and encodes the frames' JSON, but does not interpret the messages.
 
 use std::time::{Duration, SystemTime};
 
@@ -16,21 +16,22 @@ use zeroize::Zeroizing;
 use super::pinned_tls::{Pin, PinError};
 use crate::describe;
 
-/// TCP, TLS and the upgrade, each.
+/// The timeout for each of the TCP connection, the TLS handshake and the WebSocket upgrade.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_EVERY: Duration = Duration::from_secs(15);
-/// Two missed answers and some.
+/// How long the gateway may send nothing before the socket is closed: two missed pongs plus a margin.
 const SILENCE_LIMIT: Duration = Duration::from_secs(40);
-/// How long a gateway that does not read may hold a frame up.
+/// How long sending a frame may block because the gateway does not read.
 const SEND_LIMIT: Duration = Duration::from_secs(10);
-/// How long the other side may take to answer our goodbye.
+/// How long the gateway may take to complete the closing handshake.
 const GOODBYE_LIMIT: Duration = Duration::from_secs(5);
-/// Messages a gateway may send on one socket: an enrollment takes three, every new code one more.
+/// The most frames that a gateway may send on one socket. An enrollment takes three, and each new code one
+/// more.
 const MESSAGES_MAX: u32 = 10_000;
 
-/// What the socket tells its owner.
+/// An event that the socket reports to the enroll actor.
 pub enum Heard {
-    /// With the gateway's clock, if it has told it.
+    /// The socket is open. The value is the gateway's time from its `Date` header, if it sent one.
     Connected(Option<SystemTime>),
     Message(Box<GatewayMessage>),
 }
@@ -43,13 +44,14 @@ pub fn client(pin: &Pin) -> Result<awc::Client, PinError> {
     Ok(awc::Client::builder().connector(connector).timeout(CONNECT_TIMEOUT).disable_redirects().finish())
 }
 
-/// Shows a later leader that this is the machine on which an invite was spent.
+/// Derives the socket's bearer token from the node's WireGuard key. After a change of leader, it proves to
+/// the new gateway that this is the machine on which an invite was spent.
 pub fn credential(key: &PrivateKey) -> Zeroizing<String> {
     let hash = Sha256::new_with_prefix("orama enrollment socket 1").chain_update(key.expose());
     Zeroizing::new(orama_protocol::hex(&hash.finalize()))
 }
 
-/// Runs one socket to its end and says why it ended. `outgoing` closed is our own hang-up.
+/// Runs one WebSocket until it ends, and returns the reason. The caller hangs up by closing `outgoing`.
 pub async fn converse(
     client: &awc::Client,
     (gateway_url, credential): (&str, &str),
@@ -117,16 +119,16 @@ pub async fn converse(
     }
 }
 
-/// Says goodbye and waits for the other side's: a connection that is cut right after the last words can take them along,
-/// because the receiver may see the cut before it has read them.
+/// Sends a close frame and waits for the gateway to close too. If the connection were dropped right after the
+/// last messages, the gateway could see the reset before it has read them, and lose them.
 async fn hang_up<S, E>(socket: &mut S)
 where
     S: futures_util::Sink<Message> + futures_util::Stream<Item = Result<Frame, E>> + Unpin,
 {
     let goodbye = async {
         if socket.send(Message::Close(Some(CloseCode::Normal.into()))).await.is_ok() {
-            // What still comes is not listened to; the end of the stream is what counts.
-            // A failed stream repeats its error without ever waiting, so the timeout could not end this loop.
+            // Discard frames until the stream ends. Stop at an error too: a failed stream repeats its error
+            // without ever yielding, so the timeout could not end this loop.
             while let Some(Ok(_)) = socket.next().await {}
         }
     };
@@ -134,7 +136,7 @@ where
 }
 
 fn parse(text: &[u8]) -> Result<GatewayMessage, String> {
-    // The error of serde_json can repeat parts of the text, which may carry a secret: only the place is told.
+    // A serde_json error can quote the text, which may contain a secret, so only its position is reported.
     serde_json::from_slice(text).map_err(|error| {
         format!("the gateway sent a malformed message (line {}, column {})", error.line(), error.column())
     })

@@ -3,7 +3,7 @@ use std::task::{Context, Poll};
 
 use super::*;
 
-/// Takes messages, and fails every read, as a failed connection does. Counts the reads.
+/// A socket that accepts writes and fails every read, like a broken connection. It counts the reads.
 struct Cut(u32);
 
 impl futures_util::Stream for Cut {
