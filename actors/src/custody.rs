@@ -1,6 +1,7 @@
-//! CustodyActor: runs the machine of the volume key's life (`orama_keyshare::lifecycle`) while the volume is open, and
-//! takes the gateway's lists of peers. It is the only writer of the header's record then. Decides nothing about
-//! splits: it carries out what the machine asks for and tells it what happened.
+//! CustodyActor runs the volume key's life-cycle state machine (`orama_keyshare::lifecycle`) while the volume
+//! is unlocked, and applies the gateway's peer lists. During that time it is the only writer of the header's
+//! early state. It makes no decisions about reshares: it carries out the machine's actions and reports their
+//! results.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -63,21 +64,22 @@ use withdraw::Withdrawal;
 pub(crate) use withdraw::{MAY_BE_LEFT, OPEN_LIMIT, UntilOpen, WITHDRAW_LIMIT, WithdrawShares};
 pub use witness::{Witness, WitnessProblem};
 
-/// Pause before a record that could not be read is read again.
+/// The pause before retrying after the header could not be read.
 const READ_AGAIN: Duration = Duration::from_secs(5);
-/// Sweeps wait for a pause, which a boot loop or failing reshares never leave. So each reshare whose generation is a
-/// multiple of this deletes the obsolete ones at its guardians.
+/// A sweep of obsolete shares waits for a quiet period, which never comes in a boot loop or while reshares
+/// keep failing. So each reshare whose generation is a multiple of this also deletes the obsolete shares at
+/// its guardians.
 const PRUNE_EVERY: u64 = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub struct CustodySettings {
     /// TCP port on which every guardian listens, on its mesh address.
     pub guardian_port: u16,
-    /// How often WireGuard is asked who is alive, and where.
+    /// How often WireGuard is polled for the peers' handshakes and endpoints.
     pub look_every: Duration,
-    /// How often the holders of the key get a sign of life.
+    /// How often a heartbeat is sent to the guardians that hold shares of the key.
     pub show_every: Duration,
-    /// How often they are asked whether they still have their shares.
+    /// How often those guardians are asked whether they still have their shares.
     pub verify_every: Duration,
 }
 
@@ -89,14 +91,14 @@ impl CustodySettings {
     }
 }
 
-/// Whom the actor speaks to.
+/// The actors that this one sends messages to, and the node's shared facts.
 #[derive(Clone)]
 pub struct Links {
     pub wg: Link<WgActor>,
     pub facts: Facts,
 }
 
-/// What the loops that feed the custody actor need.
+/// The handles for the background loops that send messages to the custody actor.
 #[non_exhaustive]
 pub struct Feed {
     pub facts: Facts,
@@ -112,26 +114,27 @@ pub struct CustodyActor {
     sweep_pause: Duration,
     started: Instant,
     open: Option<Open>,
-    /// Told whenever `open` is filled.
+    /// Notified whenever `open` becomes `Some`.
     opened: Arc<Notify>,
-    /// How often peers were asked for the addresses of others.
+    /// How many rounds of asking peers for the endpoints of unreachable peers have run.
     address_rounds: usize,
 }
 
-/// While the volume is open and its record genuine.
+/// The state that exists while the volume is unlocked and the header's MAC has been verified.
 struct Open {
     record: Record,
     owner: Rc<Owner>,
     asker: Asker,
-    /// Taken out while it makes a step, and for good when the node leaves its cluster.
+    /// The state machine. It is `None` during a step, and permanently once the node is leaving its cluster.
     lifecycle: Option<Lifecycle>,
     hand: Hand,
     candidates: Candidates,
-    /// The same, with their sites.
+    /// The candidate guardians with their sites and operators, from which the committee is chosen.
     seats: Vec<Seat>,
     last_heard: LastHeard,
     peers_revision: u64,
-    /// One list of peers at a time, from the disk to WireGuard; true when WireGuard does not have the last one.
+    /// Serializes peer changes, from the header write until WireGuard has them. The value is true while
+    /// WireGuard is behind the header.
     peers_turn: Arc<Mutex<bool>>,
     alarm: Option<SpawnHandle>,
     gathering: Option<SpawnHandle>,
@@ -144,7 +147,7 @@ struct Open {
     withdrawal: Option<Withdrawal>,
     /// Held during a step of a key replacement.
     rekey: Arc<Mutex<rekey::Progress>>,
-    /// Of the key that last proved to open the volume.
+    /// The fingerprint of the key that was last verified to unlock the volume.
     fingerprint: Option<String>,
     /// Set once the owner has proven, since this boot, that their wallet unlocks the node.
     wallet: Option<wallet::Proof>,
@@ -152,32 +155,34 @@ struct Open {
     returned: watch::Sender<()>,
 }
 
-/// Takes the cluster as the gateway knows it; answered with the revision.
+/// Applies the gateway's list of the cluster's peers. The reply is the list's revision.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<u64, PeersProblem>")]
 pub struct SetPeers(pub PeerList);
 
-/// Others of the cluster, as somebody names them who need not be believed: the owner's signature goes with each.
+/// Adds cluster members that an untrusted source names. Each must come with the owner's signature.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), PeersProblem>")]
 pub struct Meet(pub Vec<Peer>);
 
-/// What the nodes of the cluster have in common; for who takes over its first node.
+/// Asks for the cluster secret. The CLI reads it from the genesis node, so that later nodes can share it.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "Result<ClusterSecret, PeersProblem>")]
 pub struct GetClusterSecret;
 
-/// Whether this node may leave its cluster, with this signature of its owner or without.
+/// Asks whether this node may leave its cluster. The value is the owner's signature of its dismissal, if any.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<bool, PeersProblem>")]
 pub struct MayLeave(pub Option<String>);
 
-/// The owner's word that another machine is gone, from himself: where the nodes have lost their gateways' majority with it.
+/// Applies the owner's dismissal of another machine, sent by the owner directly. This is needed when the
+/// gateways have lost their quorum along with that machine.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), PeersProblem>")]
 pub struct Dismiss(pub Dismissal);
 
-/// Removes these nodes, by id and WireGuard key, as their dismissals would. The sender has verified the owner's decision.
+/// Removes these nodes, given by ID and WireGuard key, as if they were dismissed. The sender must have
+/// verified the owner's decision.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), PeersProblem>")]
 pub struct Expel(pub Vec<(String, PublicKey)>);
@@ -223,7 +228,7 @@ impl CustodyActor {
         }
     }
 
-    /// With another pause than [`SWEEP_PAUSE`].
+    /// Sets another pause before a sweep than [`SWEEP_PAUSE`].
     pub fn sweeping_after(self, sweep_pause: Duration) -> Self {
         Self { sweep_pause, ..self }
     }
@@ -238,7 +243,7 @@ impl CustodyActor {
         orama_runtime::elapsed(self.started)
     }
 
-    /// Waits for the volume to be open, or not any more.
+    /// Waits until the volume is unlocked (`ready`) or closed, and then loads or drops the actor's state.
     fn await_volume(&self, ready: bool, context: &mut Context<Self>) {
         let mut facts = self.links.facts.watch();
         let wait = async move { facts.wait_for(|node| node.volume_ready == ready).await.is_ok() };
@@ -255,7 +260,7 @@ impl CustodyActor {
     fn read_record(&self, context: &mut Context<Self>) {
         let (record, facts) = (self.record.clone(), self.links.facts.clone());
         let read = async move {
-            // The volume may have been closed, or made anew, since it was last looked at.
+            // Drop the cached header, since the volume may have been closed or reformatted since it was read.
             record.forget().await;
             let look = record.with_state(|volume, state| {
                 let private_key = PrivateKey::from_base64(state.wireguard.private_key.expose());
@@ -333,7 +338,7 @@ impl CustodyActor {
         self.links.facts.set_custody(None);
     }
 
-    /// Asks WireGuard who is alive, and tells the machine.
+    /// Asks WireGuard which guardians are reachable, and passes that to the state machine.
     fn look(&self, context: &mut Context<Self>) {
         let wg = self.links.wg.clone();
         let read = async move { wg.ask(GetWireguard).await };
@@ -348,7 +353,8 @@ impl CustodyActor {
         }));
     }
 
-    /// Records peers that have moved, if the volume is open, and searches for those that are not heard.
+    /// Records the new endpoints of peers that have moved, if the volume is unlocked, and asks other peers
+    /// for the endpoints of unreachable ones.
     fn follow_addresses(&mut self, context: &mut Context<Self>) {
         self.address_rounds = self.address_rounds.wrapping_add(1);
         let (wg, port, round) = (self.links.wg.clone(), self.settings.guardian_port, self.address_rounds);
@@ -363,7 +369,8 @@ impl CustodyActor {
         context.spawn(follow.into_actor(self));
     }
 
-    /// Gives the machine an event, and does what it asks for; what is answered at once goes round again.
+    /// Feeds an event to the state machine and carries out its actions. Actions that complete at once produce
+    /// further events, which are fed in the same call.
     fn feed(&mut self, event: Event, context: &mut Context<Self>) {
         let now = self.now();
         let mut events = VecDeque::from([event]);
@@ -393,7 +400,7 @@ impl CustodyActor {
         }
         let wake = open.lifecycle.as_ref().and_then(|lifecycle| lifecycle.wake(now));
         open.alarm = wake.map(|at| {
-            // A moment later than asked for: a timer that fires early would find nothing due.
+            // Wake slightly late, because a timer that fires early would find nothing due.
             let pause = at.saturating_sub(now) + Duration::from_millis(5);
             context.run_later(pause, |actor, context| {
                 if let Some(open) = actor.open.as_mut() {
@@ -443,7 +450,7 @@ impl CustodyActor {
                 let set = open.hand.deal(&open.owner, generation, &guardians);
                 if let Some(set) = &set {
                     let (record, lines) = (open.record.clone(), open.hand.spare(set.k()));
-                    // A record that cannot be read is reported by the commit.
+                    // An error reading the header is ignored here, since the commit reports it.
                     let keep = async move {
                         drop(record.with_state(move |volume, _| spare::keep(volume.root(), &lines)).await)
                     };

@@ -1,6 +1,8 @@
-//! The shares that the node's guardian keeps for others: read from the header before unlock, and changed through the
-//! header's one writer after it. `held/requests.rs` has the requests. Readers never wait for a write: memory is replaced
-//! once the header has the change. Changes that arrive during a write are batched into the next.
+//! The shares that this node's guardian keeps for other nodes. They are read from the header even before
+//! unlock, and written through [`Record`] after it. `held/requests.rs` handles the guardian's requests.
+//!
+//! Readers never wait for a write, since the cache is replaced only after the header has the change. Changes
+//! that arrive during a write are batched into the next one.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,20 +22,20 @@ use crate::wg::WgActor;
 mod peers;
 mod requests;
 
-/// Why nothing can be changed before the volume is open.
+/// The error for a write request before the volume is unlocked.
 const LOCKED: &str = "the volume of this node is not open yet, so its guardian is read-only; \
                       try again when the node is running";
-/// Pause before what failed when the volume was opened is tried again.
+/// The pause before retrying when storing the operator token's digest has failed after unlock.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Whom it asks.
+/// The actor that this module sends messages to, and the node's shared facts.
 #[derive(Clone)]
 pub struct Links {
     pub wg: Link<WgActor>,
     pub facts: Facts,
 }
 
-/// A handle; all clones see the same.
+/// A handle to the held shares. All clones share the same state.
 #[derive(Clone)]
 pub struct HeldShares(Arc<Inner>);
 
@@ -43,11 +45,12 @@ struct Inner {
     links: Links,
     console: Arc<dyn Console>,
     memory: Mutex<Memory>,
-    /// Changes that wait for the next write: at most as many as the socket has places, and the agent's own.
+    /// The changes that wait for the next write. The socket's connection limit bounds them, plus the agent's
+    /// own.
     waiting: Mutex<Vec<Waiting>>,
 }
 
-/// Says whether there is something to write.
+/// A change to the held shares. It returns whether it changed anything.
 type Edit = Box<dyn FnOnce(&mut Held) -> Result<bool, HoldError> + Send>;
 
 struct Waiting {
@@ -57,19 +60,19 @@ struct Waiting {
 
 #[derive(Default)]
 struct Memory {
-    /// `None`: what the header has is not known.
+    /// The cached shares, or `None` if they must be read from the header.
     kept: Option<Kept>,
-    /// Counts what became known, so that a slow reader does not put something old into its place.
+    /// Incremented whenever the cache is set, so that a slow reader does not overwrite it with stale data.
     epoch: u64,
-    /// The guardian has said hello since this agent started.
+    /// Whether the guardian has sent `Hello` since this agent started.
     greeted: bool,
 }
 
 #[derive(Clone)]
 struct Kept {
-    /// `None`: the header holds nothing.
+    /// The shares, or `None` if the header holds none.
     held: Option<Arc<Held>>,
-    /// Its MAC was found right.
+    /// Whether their MAC has been verified, which is possible only after unlock.
     genuine: bool,
 }
 
@@ -95,7 +98,7 @@ enum HeldProblem {
     Mesh,
     #[error("a blocking volume call panicked")]
     Panicked,
-    /// The one who wrote for all said why.
+    /// The batched write failed. Its cause is reported to the request that ran the batch.
     #[error("the header was not written")]
     NotWritten,
 }
@@ -117,8 +120,8 @@ impl HeldShares {
         }))
     }
 
-    /// Follows the volume for as long as the agent lives: what was read before it was open is not believed after, and the
-    /// operators' digest is made from its token.
+    /// Runs for as long as the agent does. Each time the volume is unlocked or the agent token changes, it
+    /// drops the cache, which may be unverified, and stores the digest of the operator token.
     pub async fn follow_volume(self) {
         let mut facts = self.0.links.facts.watch();
         loop {
@@ -146,7 +149,7 @@ impl HeldShares {
         self.0.links.facts.node().volume_ready
     }
 
-    /// What is held, from memory if it is known.
+    /// Runs `look` on the held shares, reading the header if they are not cached.
     async fn read<T>(&self, look: impl FnOnce(Option<&Held>) -> T) -> Result<T, HeldProblem> {
         let (kept, epoch) = {
             let memory = lock(&self.0.memory);
@@ -167,7 +170,8 @@ impl HeldShares {
         Ok(seen)
     }
 
-    /// Changes what is held, if `edit` says that there is something to write; on the disk when it returns.
+    /// Applies `edit` to the held shares and returns whether it changed them. A change is on disk when this
+    /// returns.
     async fn change(
         &self,
         edit: impl FnOnce(&mut Held) -> Result<bool, HoldError> + Send + 'static,
@@ -185,7 +189,8 @@ impl HeldShares {
         match turn.await {
             Ok(written) => written?,
             Err(problem) => {
-                // Nobody writes for those who wait behind this one: they are told by the loss of their answer.
+                // Nothing will write the queued changes now. Dropping them makes their callers fail with
+                // `NotWritten`.
                 lock(&self.0.waiting).clear();
                 return Err(HeldProblem::Record(problem));
             }
@@ -195,7 +200,7 @@ impl HeldShares {
         Ok(changed)
     }
 
-    /// One write for all changes that wait. Called by the header's one writer only.
+    /// Applies all queued changes in one header write. The caller must hold the record's lock.
     fn write_all(
         &self,
         waiting: Vec<Waiting>,
@@ -222,22 +227,23 @@ impl HeldShares {
             false => Ok(()),
         };
         if changed {
-            // After a failure only the disk knows what it has.
+            // After a failed write the header's content is unknown, so the cache is cleared.
             self.keep(written.is_ok().then(|| Kept { held: Some(Arc::new(held)), genuine: true }));
         }
         for (result, answer) in done {
             let result = match (result, &written) {
-                // Also for who changed nothing: somebody before it in this write did, and that is not on the disk.
+                // Even an edit that changed nothing fails: it may rely on an earlier edit of this batch,
+                // which was not written.
                 (Ok(_), Err(source)) => Err(HeldProblem::Write(Arc::clone(source))),
                 (result, _) => result.map_err(HeldProblem::Hold),
             };
-            // Whoever asked may be gone.
+            // The caller may have stopped waiting.
             let _ = answer.send(result);
         }
         Ok(())
     }
 
-    /// What is held, its MAC checked. Called by the header's one writer only.
+    /// Returns the held shares with their MAC verified. The caller must hold the record's lock.
     fn genuine(&self, volume: &dyn DataVolume, mac_key: &MacKey) -> Result<Option<Arc<Held>>, HeldProblem> {
         if let Some(kept) = lock(&self.0.memory).kept.as_ref().filter(|kept| kept.genuine) {
             return Ok(kept.held.clone());
@@ -259,7 +265,8 @@ impl HeldShares {
         memory.epoch += 1;
     }
 
-    /// The token that operators present is made from the agent's own; its digest must be known at the next boot too.
+    /// Stores the digest of the operator token, which is derived from the agent token. It goes into the
+    /// header so that the guardian can check the token before unlock at the next boot.
     async fn know_operators(&self) -> Result<(), HeldProblem> {
         let volume = Arc::clone(&self.0.volume);
         let digest = orama_runtime::blocking(move || {
@@ -275,7 +282,7 @@ impl HeldShares {
         Ok(())
     }
 
-    /// For status: only where there is a guardian.
+    /// Publishes the number of held shares for the node's status, but only on a node that runs a guardian.
     fn publish(&self) {
         let memory = lock(&self.0.memory);
         let (Some(kept), true) = (&memory.kept, memory.greeted) else { return };

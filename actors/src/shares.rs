@@ -1,5 +1,5 @@
-//! Key shares on their way to and from guardians: dealing them, and the client of the guardians' API.
-//! Used by both `unlock` and `custody`. Imports no actor, and decides neither retries nor when to reshare.
+//! Splitting the volume key into shares, and the client for the guardians' API. Both `unlock` and `custody`
+//! use this module. It imports no actor, and decides neither on retries nor when to reshare.
 
 mod client;
 mod connections;

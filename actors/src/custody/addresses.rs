@@ -1,7 +1,8 @@
-//! Follows peers to new public addresses. A peer that is heard from another address is recorded there, so that it is
-//! found after a power cut. For peers that are not heard, the node asks those that are: this works while all are
-//! locked, so any nodes that are connected at all become fully connected.
-//! What others say only redirects WireGuard; the header changes only after a handshake.
+//! Follows peers to new public addresses. When a peer is heard from another address, that address is stored
+//! in the header, so that the peer is found after a power cut. For unreachable peers, the node asks the
+//! reachable ones. This works while all nodes are locked, so a partly connected mesh becomes fully connected.
+//!
+//! A hint from another peer only redirects WireGuard. The header changes only after a handshake.
 
 use std::net::SocketAddr;
 
@@ -18,14 +19,16 @@ use crate::peers::request;
 use crate::supervise::Link;
 use crate::wg::{GetRemoved, GetWireguard, Hint, UndoHints, WgActor};
 
-/// Peers that are asked in one round. They take turns, so a liar is soon contradicted.
+/// How many peers are asked in one round. They are asked in rotation, so a false hint is soon corrected.
 const ASKED: usize = 3;
-/// Hints are followed for so many rounds and then undone for a few, or a liar that alone is heard could keep two nodes
-/// apart. Each phase must outlast a keepalive, or no handshake would be tried at its endpoint.
+/// Hints are followed for this many rounds, and then undone for [`ROUNDS_WITHOUT_HINTS`]. Otherwise a lying
+/// peer that is the only reachable one could keep two nodes apart. Each phase must outlast the keepalive
+/// interval, or no handshake would be tried at its endpoint.
 const ROUNDS_WITH_HINTS: usize = 36;
 const ROUNDS_WITHOUT_HINTS: usize = 4;
 
-/// Takes the turn of the lists: while one is on its way to WireGuard, its new endpoints would look like old ones.
+/// Stores the peers' current endpoints in the header. It does nothing while a peer list is still on its way
+/// to WireGuard, because WireGuard's old endpoints would overwrite the list's new ones.
 pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn: &Mutex<bool>) {
     let Some(_turn) = peers_turn.try_lock().ok().filter(|behind| !**behind) else { return };
     let Ok(Ok(own)) = wg.ask(GetWireguard).await else { return };
@@ -34,10 +37,10 @@ pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn
     }
 }
 
-/// Asks some of the peers that are heard where they hear the others, and calls those there.
+/// Asks some reachable peers at which endpoints they hear the unreachable ones, and points WireGuard there.
 pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: usize) {
     if round % (ROUNDS_WITH_HINTS + ROUNDS_WITHOUT_HINTS) >= ROUNDS_WITH_HINTS {
-        // The next round tries again.
+        // An error is ignored, since the next round tries again.
         return drop(wg.ask(UndoHints).await);
     }
     let Ok(Ok(own)) = wg.ask(GetWireguard).await else { return };
@@ -54,7 +57,7 @@ pub(super) async fn ask_around(wg: &Link<WgActor>, guardian_port: u16, round: us
     let found = elsewhere(&own, &Vec::from_iter(answers.into_iter().flatten().flatten()));
     if !found.is_empty() {
         tracing::info!("other nodes hear {} unreachable peers at new addresses", found.len());
-        // The next round tries again.
+        // An error is ignored, since the next round tries again.
         let _ = wg.ask(Hint(found)).await;
     }
 }

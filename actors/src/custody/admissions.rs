@@ -1,4 +1,5 @@
-//! Publishes the header's peers with their admissions, from which `roles` derives what each may know.
+//! Publishes the header's peers with their admissions, from which `roles` derives which secrets each may
+//! have.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,7 +10,8 @@ use super::newcomers;
 use super::record::{Record, RecordProblem};
 use crate::facts::{Facts, Machine};
 
-/// Before WireGuard or anything else learns of new members, so that a worker never passes for a control-plane node.
+/// Publishes the peers and their admissions. Call this before WireGuard or anything else learns of new
+/// members, so that a worker is never mistaken for a control-plane node.
 pub async fn publish_machines(facts: &Facts, record: &Record) -> Result<(), RecordProblem> {
     let others = record.with_state(|volume, state| others(volume.root(), state)).await?;
     crate::roles::set_machines(facts, others, record.door().await?);

@@ -1,5 +1,5 @@
-//! What is asked of guardians for the machine of a key's life. Every question ends within the client's time limit,
-//! so every action is answered.
+//! The requests to guardians that carry out the actions of the key's life-cycle state machine. Every request
+//! has a timeout, so every action produces a result.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use zeroize::Zeroizing;
 
 use crate::shares::{Encoded, GuardianClient, Identities, Listing, ask_all};
 
-/// Guardians asked at a time: each has up to two connections open, and a split has at most 255 guardians.
+/// How many guardians are asked at a time. Each takes up to two connections, and a split can have 255
+/// guardians.
 const PARALLEL: usize = 32;
 /// Most secrets that one sweep deletes at our guardian; the next sweep goes on. With the list, that takes 51
 /// of the 120 requests that a guardian allows in a minute.
@@ -23,14 +24,16 @@ const SWEPT_MAX: usize = 16;
 const SWEPT_UPSTREAM_MAX: usize = SWEPT_MAX / 2;
 // Pruning must delete generations as fast as a boot loop makes them.
 const _: () = assert!(SWEPT_UPSTREAM_MAX as u64 >= super::PRUNE_EVERY);
-/// With more guardians, the heartbeats of one round could wait into the next, and use up the turns.
+/// The most guardians for which heartbeats use the long timeout. With more, one round of heartbeats could run
+/// into the next and hold all permits of the semaphore.
 const PATIENT_MAX: usize = 64;
 
 #[derive(Clone)]
 pub(super) struct Asker {
-    /// For heartbeats, and for a reshare and what belongs to it.
+    /// The client with long timeouts, for heartbeats and for the requests of a reshare.
     client: GuardianClient,
-    /// For what is repeated soon anyway, and must not use up the turns.
+    /// The client with short timeouts, for requests that are repeated soon anyway and must not hog the
+    /// permits.
     quick: GuardianClient,
     turns: Rc<Semaphore>,
     volume: [u8; 16],
@@ -41,8 +44,8 @@ impl Asker {
         Self { client: client.patient(), quick: client, turns: Rc::new(Semaphore::new(PARALLEL)), volume }
     }
 
-    /// The key from the holders of the current split, not yet tested; ends at the first moment when there are enough
-    /// good shares.
+    /// Reconstructs the key from the current shares, and returns as soon as enough valid ones have arrived.
+    /// The key has not been tested against the volume.
     pub async fn gather(&self, mut collector: Collector) -> Option<VolumeKey> {
         let name = secret_name(self.volume, collector.set().generation());
         let open = collector.ask_again();
@@ -59,7 +62,7 @@ impl Asker {
         None
     }
 
-    /// Asks every holder, and waits for all of them.
+    /// Asks every holder for its share, and waits for all of them to answer or time out.
     pub async fn hear_all(&self, collector: &mut Collector) {
         let name = secret_name(self.volume, collector.set().generation());
         let open = collector.ask_again();
@@ -90,19 +93,20 @@ impl Asker {
         self.client.needing_every_copy().get(guardian.wg_ip, &secret_name(self.volume, generation)).await
     }
 
-    /// Tells a guardian that its owner is there or goes down for a while. False when it does not know of such things.
-    /// `of` guardians are told in this round.
+    /// Sends a guardian a heartbeat or a reboot announcement. Returns false if the guardian supports neither.
+    /// `of` is the number of guardians that are notified in this round.
     pub async fn show(&self, guardian: &Guardian, presence: Presence, of: usize) -> Result<bool, Failure> {
         let _turn = self.turns.acquire().await;
-        // A node whose heartbeats time out counts as absent, and its key is held. An announcement delays a reboot.
+        // A heartbeat gets the long timeout, since a node whose heartbeats time out counts as absent and its
+        // shares are put on hold. An announcement gets the short one, since the reboot waits for it.
         let client =
             if presence == Presence::Alive && of <= PATIENT_MAX { &self.client } else { &self.quick };
         client.show(guardian.wg_ip, presence).await
     }
 
-    /// Succeeds if the holder has its share. A list raises no hold, so the share itself is fetched only if its entry is
-    /// not the `known` one. Returns the entry of a share that has the right digest.
-    /// Every copy is required, unless the split `is_inherited` from before this boot.
+    /// Checks that the holder has its share, and returns the list entry of a share with the right digest.
+    /// Listing triggers no hold, so the share itself is fetched only if its entry differs from the `known`
+    /// one. Every copy is required, unless the split `is_inherited` from before this boot.
     pub async fn verify(
         &self,
         generation: u64,
@@ -114,7 +118,8 @@ impl Asker {
         let name = secret_name(self.volume, generation);
         let Listing { entries, identities } = self.quick.listing(holder.wg_ip).await?;
         let entry = Some(entries.into_iter().find(|entry| entry.name == name).ok_or(Failure::NoShare)?);
-        // One entry cannot vouch for two copies, and a guardian that keeps two has no holds.
+        // One list entry cannot vouch for two copies, so a guardian that keeps two is always asked for them.
+        // Such a guardian has no holds.
         if entry == known && identities != Identities::Both {
             return Ok(entry);
         }
@@ -127,13 +132,13 @@ impl Asker {
         }
     }
 
-    /// Deletes what the custody calls obsolete.
+    /// Deletes the guardian's shares of all generations that `custody` marks as obsolete.
     pub async fn sweep(&self, guardian: &Guardian, custody: &Custody) -> Answer {
         self.delete_where(guardian, |generation| custody.is_obsolete(generation)).await
     }
 
-    /// A sweep during a reshare: it spares the generation that is being stored. The others can never become current
-    /// again, so it does no harm however late it arrives.
+    /// Like a sweep, but safe during a reshare, because it spares the generation that is being stored. The
+    /// other generations can never become current again, so a delayed request does no harm.
     pub async fn prune(self, guardian: Guardian, custody: Custody) {
         let is_over = |generation| generation < custody.begun() && custody.is_obsolete(generation);
         self.delete_where(&guardian, is_over).await;
@@ -168,12 +173,12 @@ impl Asker {
         Ok(())
     }
 
-    /// Waits until no guardian is asked anything, but no longer than this.
+    /// Waits until no request to a guardian is in flight, but at most for `limit`.
     pub async fn until_idle(&self, limit: Duration) {
         let _ = tokio::time::timeout(limit, self.turns.acquire_many(PARALLEL as u32)).await;
     }
 
-    /// Generations of this volume's key that the guardian has shares of.
+    /// Lists the generations of this volume's key of which the guardian has a share.
     async fn generations(&self, guardian: &Guardian) -> Result<(Vec<u64>, Identities), Failure> {
         let prefix = secret_name(self.volume, 0);
         let prefix = prefix.trim_end_matches('0');
@@ -188,7 +193,8 @@ fn judged(guardian: &Guardian, what: &str, result: Result<(), Failure>) -> Answe
         Ok(()) => Answer::Good,
         Err(Failure::TimedOut | Failure::Unreachable(_)) => Answer::Silent,
         Err(Failure::NoShare) => Answer::Bad,
-        // It will give them back: this node has moved lately.
+        // A hold is temporary and no fault of the guardian. It follows, for example, a change of this node's
+        // address.
         Err(Failure::HeldDown { text, .. }) => {
             tracing::info!("{what} at {}: held until {}", guardian.node_id, orama_keyshare::printable(&text));
             Answer::Silent

@@ -4,7 +4,7 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::shares::GUARDIAN_TIMEOUT;
 
-/// A guardian that gives this response to every request.
+/// Starts a fake guardian that sends `response` to every request after `delay`.
 async fn answering(delay: Duration, response: &'static str) -> (Asker, Guardian) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let asker =

@@ -1,5 +1,5 @@
-//! Where the volume key comes from while the node runs, and the proof that its shares would unlock it. Guardians
-//! serve a running node at its usual address at once, so a check raises no hold. It changes nothing.
+//! Obtains the volume key while the node runs, and checks that the shares would unlock the node. A check
+//! changes nothing and triggers no hold, since guardians serve a running node at its usual address at once.
 
 use std::rc::Rc;
 
@@ -16,7 +16,8 @@ use super::{CustodyActor, Open, Record};
 use crate::describe;
 use crate::shares::spare;
 
-/// `None`: the volume is not open, or a reshare has just replaced the shares. Ask again.
+/// Checks that the key can be reconstructed. The reply is `None` if the volume is locked or a reshare has
+/// just replaced the shares, and the caller should then ask again.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "Option<KeyCheck>")]
 pub struct CheckKey;
@@ -26,7 +27,7 @@ pub(super) struct KeySource {
     pub asker: Asker,
     pub owner: Rc<Owner>,
     set: Option<ShareSet>,
-    /// Whether to try the spare shares before the guardians, of which too few may be left.
+    /// Whether to try the node's spare shares first, because too few guardians may be left.
     prefers_spare: bool,
 }
 
@@ -51,10 +52,11 @@ impl KeySource {
         Self { prefers_spare: true, ..self }
     }
 
-    /// The key, tested against the volume: from the holders of the current split, or from inside the volume.
+    /// Returns the current key, tested against the volume. It comes from the guardians' shares or from a copy
+    /// inside the volume.
     pub async fn current(&self) -> Option<VolumeKey> {
         let Some(set) = self.set.clone() else { return self.record.kept_key().await };
-        // After a recovery there may be nobody to gather from.
+        // After a recovery the guardians may all be gone, so try the key that the owner supplied first.
         if let Some(key) = self.record.recovered_key(set.generation()).await {
             return Some(key);
         }
@@ -69,7 +71,7 @@ impl KeySource {
         }
     }
 
-    /// The key to split: the new one, while the key is being replaced.
+    /// Returns the key to split: the new key during a key replacement, and otherwise the current one.
     pub async fn for_reshare(self) -> Option<VolumeKey> {
         match self.record.next_key().await {
             Ok(Some(key)) => Some(key),
@@ -87,7 +89,8 @@ impl KeySource {
         self.record.tested(key.ok()??).await
     }
 
-    /// `last` is the fingerprint of the key that was last reshared, for when the shares are lost.
+    /// Checks the shares. `last` is the last known fingerprint of the key, which is reported if they are
+    /// lost.
     async fn check(self, last: Option<String>) -> Option<KeyCheck> {
         let (shares, detail, mut fingerprints) = match self.set.clone() {
             None => {
@@ -140,7 +143,7 @@ impl Handler<CheckKey> for CustodyActor {
     type Result = ResponseActFuture<Self, Option<KeyCheck>>;
 
     fn handle(&mut self, _: CheckKey, _: &mut Self::Context) -> Self::Result {
-        // Guardians report a request for shares that a commit has just made obsolete.
+        // Do not check during a commit: guardians report a request for shares that have just become obsolete.
         let is_stable =
             |open: &&Open| open.lifecycle.as_ref().is_some_and(|lifecycle| lifecycle.state() != "committing");
         let Some(open) = self.open.as_ref().filter(is_stable) else { return Box::pin(fut::ready(None)) };

@@ -8,15 +8,17 @@ use orama_protocol::checkpoint::Checkpoint;
 use super::{Feed, PeersProblem};
 use crate::describe;
 
-/// After a failure, such as a header that is not read yet.
+/// The pause before retrying after a failure, such as the header not having been read yet.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// Remembers these machines as removed, and drops those that are still peers. The sender has verified the checkpoint.
+/// Records the checkpoint's machines as removed, and drops those that are still peers. The sender must have
+/// verified the checkpoint.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), PeersProblem>")]
 pub struct Remember(pub Checkpoint);
 
-/// Runs as long as the agent does. It repeats the latest checkpoint at each boot, which completes an interrupted write.
+/// Sends each new checkpoint to the custody actor, for as long as the agent runs. It also sends the latest
+/// one at each boot, which completes an interrupted write.
 pub async fn follow(feed: impl Into<Feed>) {
     let Feed { facts, custody } = feed.into();
     let statements = facts.statements();
@@ -32,7 +34,7 @@ pub async fn follow(feed: impl Into<Feed>) {
                 continue;
             }
         }
-        // The sender lives as long as `statements`.
+        // This cannot fail, because the channel's sender lives as long as `statements`.
         let _ = changes.changed().await;
     }
 }

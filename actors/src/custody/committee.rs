@@ -1,5 +1,6 @@
-//! What the node chooses its committee of guardians from: its peers, with their sites and operators. The gateway's word
-//! on those is a file in the volume, as the previous release would drop it from the header.
+//! The input for choosing the node's committee of guardians: its peers, with their sites and operators. The
+//! gateway supplies those two, and they are stored in a file in the volume, because the previous release
+//! would drop them from the header.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,7 +15,7 @@ use super::{Open, presence};
 use crate::describe;
 use crate::state_file::StateFile;
 
-/// Without a usable file, sites are public networks until the next list.
+/// If the file is missing or damaged, a peer's public network serves as its site until the next peer list.
 const FILE: StateFile<BTreeMap<String, Placement>> =
     StateFile { name: "placements.json", limit_bytes: BODY_LIMIT_BYTES, if_damaged: Some(BTreeMap::new) };
 
@@ -22,8 +23,9 @@ fn read(volume_root: &Path) -> BTreeMap<String, Placement> {
     FILE.read(volume_root).ok().flatten().unwrap_or_default()
 }
 
-/// Before the header takes the list's revision, so that a power cut has the list sent again. A full disk must not hold
-/// up a list, which may carry a dismissal.
+/// Stores the placements. Call this before the header records the list's revision, so that the gateway
+/// resends the list after a power cut. Errors are only logged: a full disk must not block a list, which may
+/// carry a dismissal.
 pub(super) fn keep(volume_root: &Path, placements: &BTreeMap<String, Placement>) {
     if read(volume_root) == *placements {
         return;
@@ -46,7 +48,7 @@ pub(super) fn seats(volume_root: &Path, state: &EarlyState) -> Vec<Seat> {
 }
 
 impl Open {
-    /// Gives the machine the current rule, which its next step applies.
+    /// Gives the state machine the current rule for choosing guardians, which it applies from its next step.
     pub(super) fn seat_committee(&mut self, size: Option<usize>) {
         let committee = Committee::new(size, self.owner.private_key.expose(), self.seats.iter().cloned());
         self.lifecycle = self.lifecycle.take().map(|lifecycle| lifecycle.with_committee(committee));

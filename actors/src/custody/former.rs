@@ -1,23 +1,25 @@
-//! Keeps a list of peers from undoing a move that this node has seen by a handshake.
+//! Keeps an outdated peer list from undoing an endpoint change that a handshake has confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use orama_protocol::peers::{Endpoints, Peer};
 use orama_volume::PeerState;
 
-/// Former endpoints that are remembered of one peer.
+/// The most former endpoints that are remembered for one peer.
 const FORMER_MAX: usize = 8;
 
-/// Endpoints that peers have left, by public key. A gateway's list names them until the gateway has noticed too.
+/// The endpoints that peers have left, by public key. The gateway's lists keep naming them until the gateway
+/// has noticed the move too.
 #[derive(Default)]
 pub(super) struct Former(BTreeMap<String, BTreeSet<String>>);
 
 impl Former {
-    /// Moves the peers that are heard elsewhere; true if there was one.
+    /// Updates the endpoints of peers that are heard at a new address. Returns whether any has moved.
     pub fn follow(&mut self, peers: &mut [PeerState], heard: &Endpoints) -> bool {
         let mut any = false;
         for peer in peers {
-            // A peer without an endpoint calls us, from wherever it is.
+            // A peer without an endpoint always starts the handshake itself, so no address is recorded for
+            // it.
             let Some(recorded) = &mut peer.endpoint else { continue };
             let Some(now) = heard.moved(&peer.public_key, recorded) else { continue };
             tracing::info!(node_id = peer.node_id, "a peer has moved from {recorded} to {now}");
@@ -31,7 +33,8 @@ impl Former {
         any
     }
 
-    /// Replaces endpoints in a list that are known to be out of date. Any other endpoint is news, and counts.
+    /// Replaces a list's endpoints that are known to be outdated. Any other endpoint is taken as new and
+    /// kept.
     pub fn correct(&mut self, listed: &mut [Peer], recorded: &[PeerState]) {
         self.0.retain(|key, former| {
             let now = recorded.iter().find(|peer| peer.public_key == *key);

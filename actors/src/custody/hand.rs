@@ -1,5 +1,5 @@
-//! What the actor holds of a key while a new split is under way: the key, the envelopes, the answers read back. All
-//! of it is wiped when the machine says so, and when the actor goes. Asks nobody.
+//! The secrets that the actor holds during a reshare: the key, the share envelopes and the shares that were
+//! read back. They are wiped on `Action::Forget` and when the actor is dropped. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::describe;
 use crate::shares::{Encoded, SplitFor, deal, spare};
 
-/// Whose key it is.
+/// The node and volume to which the key belongs. This is not the cluster's owner.
 pub(super) struct Owner {
     pub volume: [u8; 16],
     pub node_id: String,
@@ -21,7 +21,7 @@ pub(super) struct Owner {
 }
 
 impl Owner {
-    /// Takes the shares of this split, opened with the owner's key.
+    /// Returns a collector for the shares of `set`, which it decrypts with this node's private key.
     pub fn collector(&self, set: ShareSet) -> Collector {
         Collector::new(set, self.volume, self.node_id.clone()).sealed_to(self.seal())
     }
@@ -31,7 +31,7 @@ impl Owner {
     }
 }
 
-/// No Debug, no Clone.
+/// The secrets of one reshare. It deliberately implements neither `Debug` nor `Clone`.
 #[derive(Default)]
 pub(super) struct Hand {
     pub key: Option<VolumeKey>,
@@ -40,7 +40,7 @@ pub(super) struct Hand {
 }
 
 impl Hand {
-    /// Splits the key; `None` when that is not possible.
+    /// Splits the key among the guardians `to`. Returns `None` if there is no key or it cannot be split.
     pub fn deal(&mut self, owner: &Owner, generation: u64, to: &BTreeSet<Guardian>) -> Option<ShareSet> {
         let key = self.key.as_ref()?;
         let threshold = Threshold::for_guardians(to.len()).ok()?;
@@ -60,7 +60,7 @@ impl Hand {
         }
     }
 
-    /// What [`spare::keep`] stores of the split dealt last.
+    /// Returns `k` envelopes of the latest split, in the form that [`spare::keep`] stores.
     pub fn spare(&self, k: u8) -> String {
         spare::lines(self.envelopes.values().map(|envelope| &**envelope), k)
     }
@@ -69,7 +69,7 @@ impl Hand {
         self.envelopes.get(guardian).cloned()
     }
 
-    /// What a guardian gave back, judged by its digest.
+    /// Checks a share that was read back from a guardian against its recorded digest.
     pub fn judge(
         &mut self,
         generation: u64,
@@ -94,7 +94,7 @@ impl Hand {
         }
     }
 
-    /// Whether the shares that were read back make the gathered key.
+    /// Returns whether the shares that were read back reconstruct the key that was split.
     pub fn same_key(&self, generation: u64) -> bool {
         let reading = self.reading.as_ref().filter(|reading| reading.set().generation() == generation);
         match (&self.key, reading.and_then(Collector::key)) {

@@ -1,6 +1,7 @@
-//! Whose shares a dismissal lets the guardian delete. A dismissal names a WireGuard key, a share an identity, and node
-//! ids are reused, so the agent notes which key each identity came with. The notes are a file in the volume, as the
-//! previous release would drop them from the header. Callers hold the record's lock.
+//! Decides whose shares the guardian may delete after a dismissal. A dismissal names a WireGuard key, a share
+//! is stored under an identity, and node IDs are reused, so the agent records which key each identity came
+//! with. These records are a file in the volume, because the previous release would drop them from the
+//! header. Callers must hold the record's lock.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,20 +15,22 @@ use serde::{Deserialize, Serialize};
 use crate::describe;
 use crate::state_file::StateFile;
 
-/// Both lists at their longest take half of the limit. After damage, guardians bind their identities again at a restart.
+/// Both lists at their longest take half of the size limit. If the file is damaged, the guardian binds the
+/// identities again when it restarts.
 const FILE: StateFile<Notes> =
     StateFile { name: "share-owners.json", limit_bytes: 512 * 1024, if_damaged: Some(Notes::default) };
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Notes {
-    /// The machine behind each identity, which is in hex.
+    /// Maps each identity, in hex, to the machine that used it.
     bound: BTreeMap<String, Machine>,
-    /// Peers that a list dropped without a dismissal, the latest last. An unbound identity may be theirs.
+    /// Peers that a list dropped without a dismissal, the latest last. An unbound identity may belong to one.
     dropped: Vec<Machine>,
 }
 
-/// Binds the identity to this machine, unless it is bound, and forgets those that have no secret here any more.
+/// Binds the identity to this machine unless it is already bound, and then forgets the identities that no
+/// longer have a secret here.
 pub(crate) fn bind(
     root: &Path,
     (identity, machine): (String, Machine),
@@ -42,7 +45,8 @@ pub(crate) fn bind(
     FILE.write(root, &notes)
 }
 
-/// Before the header forgets them. A full disk must not hold up a list, which may carry a dismissal.
+/// Records the peers that a list drops without a dismissal, before the header forgets them. Errors are only
+/// logged: a full disk must not block a list, which may carry a dismissal.
 pub(super) fn note_dropped(root: &Path, before: &[PeerState], after: &[PeerState], dismissed: &[Machine]) {
     let stay: Vec<Machine> = named(after).collect();
     let dropped: Vec<Machine> =
@@ -61,8 +65,8 @@ pub(super) fn note_dropped(root: &Path, before: &[PeerState], after: &[PeerState
     }
 }
 
-/// Whether an operator may have these secrets deleted. `at` is the node id that they are usually asked from, with the
-/// key that WireGuard has there now.
+/// Returns whether an operator may delete an identity's secrets. `at` is the node ID from which they are
+/// usually requested, with the WireGuard key that this node ID has now.
 pub(crate) fn may_forget(
     root: &Path,
     state: &EarlyState,
@@ -77,7 +81,8 @@ pub(crate) fn may_forget(
         let removed = Checkpoint { removed: state.removed.clone() };
         return Ok(state.dismissed.contains(machine) || removed.covers(&machine.node_id, &machine.public_key));
     }
-    // Stored under the previous release, and not heard since: every machine that may be meant must be dismissed.
+    // The identity is unbound: its secrets were stored under the previous release and not requested since.
+    // Deleting is allowed only if every machine that it may belong to is dismissed.
     let Some((node_id, key)) = at else { return Ok(false) };
     let live = key.map(|public_key| Machine { node_id: node_id.clone(), public_key });
     let mut known = named(&state.wireguard.peers).chain(notes.dropped).chain(live);

@@ -1,7 +1,9 @@
-//! How a node that was off learns from its peers who joined and who was dismissed; a new node may lead the cluster by then.
-//! Each node keeps the owner's signatures and serves them at `/members`, which needs no token.
-//! The owner's own signature counts from any peer. An invite's admission does not prove that its machine ever joined,
-//! since it is countersigned before the enrollment ends, so peers must also vouch for it.
+//! Lets a node that was off learn from its peers who joined and who was dismissed, since the leader may by
+//! then be a node that it does not know. Each node stores the owner's signatures and serves them at
+//! `/members`, which needs no token.
+//!
+//! The owner's own signature is accepted from any peer. An admission by invite is countersigned before the
+//! enrollment ends, so it does not prove that its machine ever joined, and peers must also vouch for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -25,11 +27,12 @@ use crate::describe;
 use crate::facts::Facts;
 use crate::peers::{RoundRobin, request};
 
-/// Inside the volume: the owner's signatures, which the header has no room for.
+/// The file in the volume that stores the owner's signatures, for which the header has no room.
 const FILE: &str = "admitted.json";
-/// [`PEERS_MAX`] invited nodes and as many dismissals take a third of it, and more under several wallets.
+/// The file's size limit. [`PEERS_MAX`] invited nodes and as many dismissals take a third of it, and more if
+/// the owner has several wallets.
 const LIMIT_BYTES: usize = orama_protocol::BODY_LIMIT_BYTES;
-/// Between two questions, each to another node.
+/// The interval between requests for the member list. Each goes to a different node.
 pub const ASK_EVERY: Duration = Duration::from_secs(30);
 
 /// Dismissals that a peer presented, the latest first.
@@ -42,7 +45,7 @@ pub(super) struct PeerDismissals(pub Vec<Dismissal>);
 #[rtype(result = "Result<(), PeersProblem>")]
 pub(super) struct PeerMembers(pub Vec<Peer>, pub Informant);
 
-/// A member, or a dismissed machine. Earlier releases skip the latter, as it is marked as leaving.
+/// A member or a dismissed machine. The latter is marked as leaving, so that earlier releases skip it.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Entry {
     #[serde(flatten)]
@@ -58,18 +61,20 @@ impl Entry {
     }
 }
 
-/// Who names a member.
+/// The peer that reported a member, which decides how far its report is trusted.
 pub(super) enum Informant {
-    /// By node id. It holds this node's token, so it could as well send a list.
+    /// A control-plane node, by ID. It is trusted because it holds this node's token and could send a list
+    /// anyway.
     ControlPlane(String),
-    /// A worker, with the control-plane machines that enough workers name. Those then name the rest.
+    /// A worker, with the control-plane machines that enough workers agree on. Once accepted, those machines
+    /// report the remaining members.
     Worker(Machines),
     Other,
 }
 
-/// Node ids with their keys: one key can have been countersigned for several invites.
+/// Pairs of node ID and key. Both are needed, since one key can have been countersigned for several invites.
 type Machines = BTreeSet<(String, PublicKey)>;
-/// By node id, the unknown control-plane machines in each worker's latest reply.
+/// For each worker's node ID, the unknown control-plane machines in its latest reply.
 type Named = BTreeMap<String, Machines>;
 
 fn control_plane_machine(peer: &Peer) -> Option<(String, PublicKey)> {
@@ -82,8 +87,9 @@ fn is_control_plane(facts: &Facts, node_id: &str) -> bool {
 }
 
 impl Informant {
-    /// The control-plane nodes that this node knows may be dead or out of date, which it cannot tell from unreachable. So
-    /// K workers, as many as unlock it, count too; or one, if all of those nodes are gone.
+    /// Classifies the peer `node_id`. The control-plane nodes that this node knows may all be dead or
+    /// outdated, which it cannot tell from unreachable. So it also trusts K workers that agree, as many as
+    /// can unlock it, or a single worker if no control-plane node is a member any more.
     fn of(facts: &Facts, node_id: &str, peers: &[Peer], named: &mut Named) -> Self {
         if is_control_plane(facts, node_id) {
             return Self::ControlPlane(node_id.to_owned());
@@ -100,17 +106,17 @@ impl Informant {
         Self::Worker(named.get(node_id).into_iter().flatten().filter(is_confirmed).cloned().collect())
     }
 
-    /// Keeps each key once, and invited machines only if this peer may vouch for them.
+    /// Removes duplicate keys from `named`, and the invited machines for which this informant may not vouch.
     pub fn retain_credible(&self, named: &mut Vec<Peer>, volume_root: &Path, has_gateway: bool) {
         let (stored, mut keys) = (admitted(volume_root), BTreeSet::new());
         let vouches = |peer: &Peer| match self {
             _ if has_gateway => false,
-            // A worker whose admission could not be stored passes for a control-plane node.
+            // Require a stored admission: without one, a worker would be mistaken for a control-plane node.
             Self::ControlPlane(id) => stored.iter().any(|peer| peer.node_id == *id),
             Self::Worker(confirmed) => control_plane_machine(peer).is_some_and(|it| confirmed.contains(&it)),
             Self::Other => false,
         };
-        // Parsing an invite costs a key recovery.
+        // Bound the work first, since parsing an invite costs a public key recovery.
         named.truncate(PEERS_MAX);
         named.retain(|peer| {
             let is_new = !peer.leaving && keys.insert(peer.public_key.clone());
@@ -123,7 +129,8 @@ fn file(volume_root: &Path) -> PathBuf {
     volume_root.join(AGENT_DIRECTORY).join(FILE)
 }
 
-/// Stores the signatures for the peers and dismissals of `merged`. One from `offered` is taken only if it is valid.
+/// Stores the signatures for the peers and dismissals in `merged`. A new signature from `offered` is stored
+/// only if it is valid.
 pub(super) fn keep(volume_root: &Path, door: &Door, offered: &PeerList, merged: &Merged) {
     let stored = read(volume_root);
     let dismissals = merged.dismissed.iter().rev().filter_map(|machine| {
@@ -149,11 +156,11 @@ pub(super) fn keep(volume_root: &Path, door: &Door, offered: &PeerList, merged: 
         let admission = offered.peers.iter().find_map(of).filter(is_better).or(known)?;
         Some(Entry { peer: Peer { admission: Some(admission), ..peer }, dismissal: None })
     });
-    // Members last: earlier releases take the last entry of a key.
+    // Members come last, because earlier releases use the last entry for each key.
     let entries: Vec<Entry> = dismissals.chain(members).collect();
     let write =
         || write_atomically(&file(volume_root), &serde_json::to_vec(&entries).unwrap_or_default(), 0o600);
-    // A full disk must not hold up a dismissal. The next list tries again.
+    // A failure is only logged, since a full disk must not block a dismissal. The next list tries again.
     if entries != stored
         && let Err(error) = write()
     {
@@ -161,7 +168,7 @@ pub(super) fn keep(volume_root: &Path, door: &Door, offered: &PeerList, merged: 
     }
 }
 
-/// Empty if the file cannot be read.
+/// Reads the stored entries. Returns none if the file cannot be read.
 fn read(volume_root: &Path) -> Vec<Entry> {
     kept(volume_root).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default()
 }
@@ -171,12 +178,12 @@ pub(crate) fn admitted(volume_root: &Path) -> Vec<Peer> {
     read(volume_root).into_iter().map(|entry| entry.peer).filter(|peer| peer.admission.is_some()).collect()
 }
 
-/// The body of `/members`.
+/// Returns the stored file, which is the response body of `/members`.
 pub(crate) fn kept(volume_root: &Path) -> Result<Vec<u8>, VaultError> {
     read_bounded(&file(volume_root), LIMIT_BYTES).map(|text| text.to_vec())
 }
 
-/// Goes on for as long as the agent lives.
+/// Asks one peer after another for its member list, for as long as the agent runs.
 pub async fn ask(feed: impl Into<Feed>, every: Duration) {
     let feed = feed.into();
     let (mut turn, mut named) = (RoundRobin::new(), Named::new());
@@ -192,17 +199,18 @@ pub async fn ask(feed: impl Into<Feed>, every: Duration) {
     }
 }
 
-/// Dismissals first: one may be the informant's own.
+/// Fetches one peer's member list and applies it. Dismissals come first, since one may be of that very peer.
 async fn learn(feed: &Feed, address: Ipv4Addr, from: &str, named: &mut Named) -> Result<(), String> {
     let Feed { facts, custody } = feed;
     let known = facts.machines().digest();
     let reply = request(address, MEMBERS).with("known", &known).send::<Vec<Entry>>().await;
-    // Also without news: custody then repeats a change that WireGuard did not take.
+    // An empty reply is passed on too, so that custody retries a change that WireGuard failed to apply.
     let entries = reply.map_err(|error| describe(&error))?.unwrap_or_default();
     let mut dismissals: Vec<Dismissal> =
         entries.iter().filter_map(Entry::dismissal).take(PEERS_MAX).collect();
     if !is_control_plane(facts, from) {
-        // A leaving node needs the mesh until it has handed over its vote and its pins.
+        // Do not drop a leaving node on a worker's report. It needs the mesh until it has handed over its
+        // vote and its pins.
         let departed = facts.node().departed;
         dismissals.retain(|machine| !departed.contains_key(&machine.node_id));
     }

@@ -1,6 +1,7 @@
-//! Merges a peer list with the node's peers. Pure. Peers without a node id (the gateway's, an operator's) stay, and so do
-//! the guardians of the node's key until it has reshared, so that no gateway locks the node out. An entry that would take
-//! one of their addresses is left out. In an owner's cluster, a node that has been a guardian stays until it is dismissed.
+//! Merges a peer list with the node's current peers, without I/O. Peers without a node ID (the gateway's or
+//! an operator's) always stay. The guardians of the node's key stay until it has reshared, so that no gateway
+//! can lock the node out. An entry that would take the address of such a peer is left out. In a cluster with
+//! an owner, a node that has been a guardian stays until it is dismissed.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -17,7 +18,7 @@ use orama_wallet::Address;
 
 use crate::admission::{Door, is_by_invite};
 
-/// Peers send a packet this often, so that mappings of address translators stay and silence is noticed.
+/// The WireGuard keepalive interval. It keeps NAT mappings alive and reveals unreachable peers.
 const KEEPALIVE_SECONDS: u16 = 25;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,20 +56,20 @@ pub(super) enum Conflict {
     Dismissed { node_id: String, key: PublicKey },
 }
 
-/// What a list of peers comes to.
+/// The result of merging a peer list.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Merged {
-    /// Those that the node shall have.
+    /// The peers that the node should have from now on.
     pub peers: Vec<PeerState>,
     pub left_out: Vec<Conflict>,
-    /// As in the state.
+    /// This field and the following ones replace those of the same name in [`EarlyState`].
     pub cluster: Option<String>,
     pub gone: Vec<String>,
     pub dismissed: Vec<Dismissed>,
     pub removed: Checkpoint,
 }
 
-/// `owner` is the wallet that this node's image names.
+/// Merges `list` with the peers in `state`. `owner` is the wallet that this node's image names.
 pub(super) fn merged(
     state: &EarlyState,
     list: &PeerList,
@@ -77,7 +78,7 @@ pub(super) fn merged(
     merged_without(state, list, owner, Vec::new())
 }
 
-/// `expelled` count as dismissed.
+/// Like [`merged`], but also treats the machines in `expelled` as dismissed.
 fn merged_without(
     state: &EarlyState,
     list: &PeerList,
@@ -134,7 +135,7 @@ fn merged_without(
         }
         let admitted = |door: &Door| {
             let signature = peer.admission.as_deref();
-            // Only the owner gives a guardian's place to another machine.
+            // Only the owner's own signature, not an invite, can give a guardian's ID to another machine.
             let displaces = || {
                 needed.iter().any(|guardian| guardian.node_id.as_ref() == Some(&peer.node_id))
                     && signature.is_some_and(is_by_invite)
@@ -148,7 +149,8 @@ fn merged_without(
             left_out.push(Conflict::NotAdmitted { node_id: peer.node_id.clone(), key });
             continue;
         }
-        // A node that was one stays one, and keeps shares, until the owner dismisses it. Hosts have nothing in common with nodes.
+        // A known node stays a node, and stays a guardian, until the owner dismisses it. A list must not turn
+        // it into a host, to which that protection does not apply.
         let was = state.wireguard.peers.iter().filter(|_| cluster.is_some()).find(|was| {
             was.node && was.node_id.as_ref() == Some(&peer.node_id) && was.public_key == peer.public_key
         });
@@ -170,7 +172,7 @@ fn merged_without(
     kept.retain(|peer| !peer.allowed_ips.is_empty());
     kept.extend(named);
     kept.extend(needed);
-    // The header's own bounds, which count the peers that no list names too.
+    // Enforce the header's limit on addresses, which also counts the peers that no list names.
     match kept.iter().map(|peer| peer.allowed_ips.len()).sum() {
         found if found > PEERS_MAX => Err(ListProblem::TooMany(found)),
         _ => {
@@ -192,7 +194,8 @@ fn merged_without(
     }
 }
 
-/// Nodes that the owner admitted, and of whom this node has not heard in any way. Whether they keep shares is for a gateway to say.
+/// Returns the entries of `named` that the owner admitted and whose ID, key and address are all new to this
+/// node. They are not marked as guardians, since only a gateway decides that.
 pub(super) fn newcomers(
     state: &EarlyState,
     named: &[Peer],
@@ -242,7 +245,7 @@ fn known_as(peer: &Peer, address: Ipv4Addr, key: PublicKey) -> PeerState {
     }
 }
 
-/// Ids of nodes that have left for good, and that no other machine has now.
+/// Returns the IDs of dismissed nodes that no other machine has taken since.
 fn gone(own: &String, dismissed: &[Dismissed], peers: &[PeerState]) -> Vec<String> {
     let is_dismissed = |peer: &PeerState, id: &String| {
         dismissed.iter().any(|machine| machine.node_id == *id && machine.public_key == peer.public_key)
@@ -254,7 +257,7 @@ fn gone(own: &String, dismissed: &[Dismissed], peers: &[PeerState]) -> Vec<Strin
     ids.into_iter().filter(|id| !is_taken(id)).cloned().collect()
 }
 
-/// The peers that the node has, without these machines.
+/// Returns the node's current peers with `machines` removed as if they were dismissed.
 pub(super) fn expelling(
     state: &EarlyState,
     mut machines: Vec<Dismissed>,
@@ -266,7 +269,8 @@ pub(super) fn expelling(
         let machine = Dismissed { node_id: peer.node_id.clone(), public_key: peer.public_key.clone() };
         !machines.contains(&machine) && !state.gone.contains(&peer.node_id)
     });
-    // Counts only where the owner does not admit nodes. An id that another machine has by now is not gone.
+    // `gone` is used only in a cluster where the owner does not admit nodes. It omits IDs that another
+    // machine has taken since.
     let ids = machines.iter().map(|machine| &machine.node_id);
     let ids = ids.filter(|id| peers.iter().all(|peer| peer.node_id != **id)).chain(&state.gone);
     let gone = BTreeSet::from_iter(ids.take(PEERS_MAX).cloned()).into_iter().collect();
@@ -292,11 +296,11 @@ pub(super) fn own_key(state: &EarlyState) -> Result<PublicKey, String> {
     key.map(|key| key.public()).map_err(|error| format!("private key: {error}"))
 }
 
-/// The other machines whose dismissal is valid and new, the latest last.
+/// Returns the other machines whose dismissal is valid and new, the latest last.
 pub(super) fn dismissed(state: &EarlyState, dismissals: &[Dismissal], door: &Door) -> Vec<Dismissed> {
     let new = dismissals.iter().rev().filter_map(|Dismissal { node_id, public_key, signature }| {
         let key: PublicKey = public_key.parse().ok()?;
-        // In a full header it would only push out a later one.
+        // In a full header, a dismissal that the checkpoint already covers would only evict a later one.
         let is_remembered = state.dismissed.len() >= PEERS_MAX && door.removed().covers(node_id, public_key);
         let is_new = *node_id != state.node_id && !is_remembered && !door.has_dismissed(node_id, key);
         (is_new && door.dismisses(node_id, key, Some(signature)))
@@ -305,7 +309,8 @@ pub(super) fn dismissed(state: &EarlyState, dismissals: &[Dismissal], door: &Doo
     new.collect()
 }
 
-/// Peers that are remembered as removed, though the header has no dismissal of them: the node was off, or joined later.
+/// Returns the peers that the checkpoint lists as removed but for which the header has no dismissal. This
+/// happens if this node was off at the time, or joined later.
 pub(super) fn missed_dismissals(state: &EarlyState) -> Vec<Dismissed> {
     let removed = Checkpoint { removed: state.removed.clone() };
     let peers = state.wireguard.peers.iter().filter_map(|peer| {
@@ -314,7 +319,7 @@ pub(super) fn missed_dismissals(state: &EarlyState) -> Vec<Dismissed> {
     peers.filter(|it| removed.covers(&it.node_id, &it.public_key) && !state.dismissed.contains(it)).collect()
 }
 
-/// The cluster into which this list brings the node, if its owner says so.
+/// Returns the ID of the cluster that this list admits the node to, if the owner has signed that admission.
 fn entered(state: &EarlyState, list: &PeerList, own: PublicKey, owner: Option<Address>) -> Option<String> {
     let Admission { cluster, signature } = list.admission.as_ref()?;
     Door::new(owner, cluster, Vec::new())
@@ -322,7 +327,7 @@ fn entered(state: &EarlyState, list: &PeerList, own: PublicKey, owner: Option<Ad
         .then(|| cluster.clone())
 }
 
-/// A peer that it has already needs no other word.
+/// Returns whether the node already has this peer, in which case no admission is required.
 fn is_known(state: &EarlyState, named: &Peer, address: Ipv4Addr) -> bool {
     state.wireguard.peers.iter().any(|peer| {
         peer.node_id.as_ref() == Some(&named.node_id)
@@ -347,15 +352,17 @@ fn checked(index: usize, peer: &Peer, own: Ipv4Net) -> Result<(Ipv4Addr, PublicK
         .parse()
         .map_err(|_| wrong("public_key", &peer.public_key, "the base64 of 32 bytes"))?;
     if let Some(endpoint) = &peer.endpoint {
-        // The kernel takes addresses only, and it must still take them at the next boot.
+        // Host names are rejected: the kernel takes only addresses, and the endpoint must work at the next
+        // boot.
         let parsed = endpoint.parse::<SocketAddr>();
         parsed.map_err(|_| wrong("endpoint", endpoint, "an IP address and a port"))?;
     }
     Ok((address, key))
 }
 
-/// Peers that stay even if the list omits them: guardians of the node's key that it does not expel, which then count as
-/// leaving, and in an owner's cluster all nodes that have been guardians, or one list could partition the cluster.
+/// Returns the peers that stay even if the list omits them. Guardians of the node's key stay, marked as
+/// leaving, unless the list expels them. In a cluster with an owner, every node that has been a guardian
+/// stays until it is dismissed, or a single list could partition the cluster.
 fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec<PeerState> {
     let (guardians, is_splitting) =
         (state.custody.guardians(), state.custody.begun() > state.custody.generation());
@@ -366,7 +373,8 @@ fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec
         let pending = state.custody.stale().iter().filter(|_| is_splitting && !peer.leaving);
         peer.node_id.is_some() && guardians.iter().chain(pending).any(|guardian| at(guardian.wg_ip))
     };
-    // Where the owner admits each node, no gateway has one expelled or its shares moved without him.
+    // Where the owner admits each node, a node counts as having left only after the owner's dismissal. A
+    // gateway alone can neither expel it nor have shares moved away from it.
     let has_left = |peer: &PeerState| {
         let dismissed = |door: &Door, node_id: &String| {
             peer.public_key.parse().is_ok_and(|key| door.has_dismissed(node_id, key))
@@ -383,8 +391,9 @@ fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec
     needed.map(|peer| PeerState { leaving: has_left(peer), ..peer.clone() }).collect()
 }
 
-/// Gives the named peer its address, which a nameless one of the same key may have had, or a guardian that is the same machine:
-/// with a new key, or another name, its share is where it was.
+/// Assigns `address` to the `named` peer, or reports a conflict. It may take the address from a peer without
+/// a node ID that has the same key, or from a guardian with the same key or ID. Such a guardian is the same
+/// machine, so it still has its share.
 fn take_over(
     named: &PeerState,
     address: Ipv4Addr,

@@ -10,7 +10,7 @@ fn key(byte: u8) -> String {
     PrivateKey::from_bytes(Zeroizing::new([byte; 32])).public().to_string()
 }
 
-/// A node with the gateway's peer, which also carries 10.0.0.7 and 10.0.0.8, and a named one.
+/// Returns a node's state with two peers: the gateway, which also routes 10.0.0.7 and 10.0.0.8, and one node.
 fn state() -> EarlyState {
     let peer = |byte: u8, addresses: &[&str], node_id: Option<&str>| PeerState {
         public_key: key(byte),
@@ -113,7 +113,7 @@ fn what_cannot_be_right_is_refused_and_named() {
     assert_eq!(merge(many).unwrap_err(), ListProblem::TooMany(PEERS_MAX + 1));
 }
 
-/// The same node after its key was split over 10.0.0.2 to 10.0.0.4.
+/// Returns the state of the same node after its key was split among 10.0.0.2 to 10.0.0.4.
 fn split_state() -> EarlyState {
     let holder = |last: u8| Holder {
         node_id: format!("node-10.0.0.{last}"),
@@ -160,7 +160,7 @@ fn a_guardian_of_the_key_is_dropped_only_by_force() {
     assert_eq!(shown(&list(vec![entry(2, 2), entry(3, 3), entry(4, 9 + 1)], vec![])).len(), 3, "a new key");
 }
 
-/// Such as a new host at the address of a dead guardian, and one at the gateway's.
+/// The conflicting entries are a new host at a dead guardian's address, and one at the gateway's address.
 #[test]
 fn an_entry_in_the_way_of_what_the_node_needs_is_left_out_and_the_rest_counts() {
     let (state, mut successor) = (split_state(), entry(4, 5));
@@ -175,12 +175,13 @@ fn an_entry_in_the_way_of_what_the_node_needs_is_left_out_and_the_rest_counts() 
     let expected =
         [("10.0.0.1/32", false), ("10.0.0.2/32", false), ("10.0.0.6/32", false), ("10.0.0.4/32", true)];
     assert_eq!(shown, expected);
-    // Once the node's key names others, the address is free.
+    // Once the old guardian no longer holds a share of the node's key, its address is free.
     let moved = EarlyState { custody: Custody::wallet(), sealed_key: Some("04".into()), ..state };
     assert_eq!(merged(&moved, &list, None).unwrap().left_out.len(), 1);
 }
 
-/// The owner's signature over the admission of 10.0.0.`last` with this key, and the cluster that began with key 3.
+/// Returns `wallet`'s signature that admits 10.0.0.`last` with this key to the cluster whose genesis key is
+/// 3.
 fn word(last: u8, key_byte: u8, wallet: &SecretKey) -> String {
     let [wireguard, cluster] = [key_byte, 3].map(|byte| key(byte).parse().unwrap());
     let node = format!("node-10.0.0.{last}").parse().unwrap();
@@ -203,7 +204,8 @@ fn once_its_owner_admitted_a_node_nobody_comes_in_without_his_word() {
     };
     let names =
         |peers: &[PeerState]| peers.iter().filter_map(|peer| peer.node_id.clone()).collect::<Vec<_>>();
-    // A stranger's word for the node itself changes nothing, and neither does the owner's where the image names none.
+    // The node stays outside the owner's cluster if a stranger signed its admission, if its image names no
+    // owner, or if the list has no admission.
     for (own, owner) in [(Some(&stranger), owner), (Some(&wallet), None), (None, owner)] {
         let after = merged(&state(), &list(vec![entry(4, 4)], own), owner).unwrap();
         assert_eq!((after.cluster, names(&after.peers)), (None, vec!["node-10.0.0.4".into()]));
@@ -222,7 +224,7 @@ fn once_its_owner_admitted_a_node_nobody_comes_in_without_his_word() {
     assert_eq!(after.left_out.len(), 4);
     let said = after.left_out[0].to_string();
     assert!(said.contains("did not admit node-10.0.0.5"), "{said}");
-    // From then on it needs no reminder, and an image without an owner lets nobody in.
+    // Later lists need not repeat the node's own admission. An image without an owner admits no new peer.
     let mut state = state();
     (state.cluster, state.wireguard.peers) = (after.cluster, after.peers);
     for (peers, owner, expected) in [
@@ -265,27 +267,28 @@ fn where_the_owner_admits_nodes_one_leaves_by_his_word_only_and_for_good() {
     let [four, five] = [4, 5].map(|last| format!("node-10.0.0.{last}"));
     let both = |leaving: bool| vec![(four.clone(), leaving), (five.clone(), false)];
     let nobody = Vec::<String>::new;
-    // The gateway's word alone, and a stranger's with it, count for nothing.
+    // The gateway cannot make a node leave: not alone, and not with a dismissal that has the wrong signer or
+    // key.
     let peers = || vec![member(4, true), member(5, false)];
     assert_eq!(told(peers(), vec![]), (both(false), nobody()));
     for wrong in [dismissal(4, 4, &stranger), dismissal(4, 5, &wallet)] {
         assert_eq!(told(peers(), vec![wrong]), (both(false), nobody()));
     }
-    // With the owner's it is on its way, and then gone.
+    // With the owner's dismissal the node is first leaving, and gone once the list omits it.
     let word = || vec![dismissal(4, 4, &wallet)];
     assert_eq!(told(peers(), word()), (both(true), nobody()));
     assert_eq!(told(vec![member(5, false)], word()), (vec![(five.clone(), false)], vec![four.clone()]));
-    // Nobody brings it back by forgetting that, not even as one that is still leaving.
+    // A list that omits the dismissal cannot bring the node back, not even as leaving.
     for leaving in [false, true] {
         let again = told(vec![member(4, leaving), member(5, false)], vec![]);
         assert_eq!(again, (vec![(five.clone(), false)], vec![four.clone()]));
     }
-    // Another machine may have its place. The node that the list omits was not dismissed, and stays.
+    // Another machine may take over its ID. Node 5, which this list omits, was not dismissed and stays.
     let machine = Peer { admission: Some(self::word(4, 10, &wallet)), ..entry(4, 10) };
     assert_eq!(told(vec![machine], vec![]), (both(false), nobody()));
 }
 
-/// With a list of three friends, and without a word of the owner.
+/// The gateway's list tries to replace the three guardians, without any dismissal by the owner.
 #[test]
 fn no_gateway_moves_the_shares_of_a_key_away_from_nodes_that_stay() {
     let wallet = SecretKey::from_bytes(&[7; 32]).unwrap();
@@ -323,7 +326,8 @@ fn whoever_names_a_newcomer_only_the_owners_word_counts() {
         entry(5, 5),
         admitted(5, 5, &stranger),
         admitted(6, 6, &wallet),
-        // Known by name, by key and by address; the node itself; and one that is named twice.
+        // These are all skipped: a known ID, key or address, the node itself, a duplicate, and a wrong
+        // address.
         admitted(2, 10, &wallet),
         admitted(10, 2, &wallet),
         admitted(7, 11, &wallet),
@@ -357,7 +361,7 @@ fn an_invite_admits_one_machine_until_its_node_is_dismissed() {
         )),
         ..entry(last, key_byte)
     };
-    // Whether the machine becomes a peer, from a gateway's list and from another node's.
+    // Returns whether the machine becomes a peer through a gateway's list, and through another node's.
     let accepted = |state: &EarlyState, peer: Peer| {
         let has = |peers: &[PeerState]| peers.iter().any(|known| known.public_key == peer.public_key);
         let list = PeerList { revision: 1, peers: vec![peer.clone()], ..PeerList::default() };

@@ -1,4 +1,5 @@
-//! Who could keep shares and who of them is alive: the record's peers and the ages of WireGuard's handshakes. Pure.
+//! Derives from the header's peers which of them could be guardians, and from the age of WireGuard's
+//! handshakes which are reachable. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -11,10 +12,11 @@ use orama_volume::{EarlyState, PeerState};
 
 use crate::facts::{Departure, Member};
 
-/// A guardian, and whether it leaves.
+/// Maps each possible guardian to whether it is leaving.
 pub(super) type Candidates = BTreeMap<Guardian, bool>;
 
-/// Before the first list of peers the holders are the only guardians that are known, beside named peers.
+/// Returns the peers that are marked as guardians. Before the first peer list, the current holders of shares
+/// are included too.
 pub(super) fn candidates(state: &EarlyState) -> Candidates {
     let guardians = named(state).filter(|(_, peer)| peer.guardian);
     let mut all: Candidates = guardians
@@ -28,7 +30,7 @@ pub(super) fn candidates(state: &EarlyState) -> Candidates {
     all
 }
 
-/// The others in the cluster that stay in it.
+/// Returns the other cluster members that are not leaving, sorted by mesh address.
 pub(super) fn members(state: &EarlyState) -> Vec<Member> {
     let mut members: Vec<Member> =
         named(state).filter(|(_, peer)| !peer.leaving).map(|(member, _)| member).collect();
@@ -36,7 +38,7 @@ pub(super) fn members(state: &EarlyState) -> Vec<Member> {
     members
 }
 
-/// Nodes with which the cluster's services shall count no more.
+/// Returns the nodes that are leaving or gone, on which the cluster's services must no longer rely.
 pub(super) fn departed(state: &EarlyState) -> BTreeMap<String, Departure> {
     let leaving = named(state).filter(|(member, peer)| member.is_node && peer.leaving);
     let leaving = leaving.map(|(member, _)| (member.node_id, Departure::Leaving));
@@ -50,7 +52,7 @@ fn named(state: &EarlyState) -> impl Iterator<Item = (Member, &PeerState)> {
     })
 }
 
-/// Mesh addresses behind peers with a fresh handshake.
+/// Returns the mesh addresses of the peers with a recent handshake.
 pub(crate) fn heard(status: &WireguardStatus) -> BTreeSet<Ipv4Addr> {
     let fresh = |seconds: Option<u64>| seconds.is_some_and(|seconds| seconds < SILENT_SECONDS);
     let alive = status.peers.iter().filter(|peer| fresh(peer.last_handshake_seconds));
@@ -58,7 +60,7 @@ pub(crate) fn heard(status: &WireguardStatus) -> BTreeSet<Ipv4Addr> {
     addresses.filter_map(|allowed| allowed.strip_suffix("/32")?.parse().ok()).collect()
 }
 
-/// When each guardian was last alive, or the begin for one that never was.
+/// When each guardian was last reachable. For one that never was, it is the time when it was first listed.
 #[derive(Default)]
 pub(super) struct LastHeard(BTreeMap<Guardian, Duration>);
 

@@ -1,5 +1,6 @@
-//! The one writer of the header while the volume is open: every token in it is written behind this lock. What it has in memory is what is on the disk: after
-//! a write that failed the disk is read again, and what it says is believed only with the volume's own MAC.
+//! The only writer of the header while the volume is unlocked: every token is written under this module's
+//! lock. The cached state always matches the disk. After a failed write the header is read again, and it is
+//! trusted only if its MAC verifies with the volume's key.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -42,13 +43,13 @@ pub enum RecordProblem {
     Panicked,
 }
 
-/// A handle; all clones write one after the other.
+/// A handle to the header. All clones share one lock, so their writes are serialized.
 #[derive(Clone)]
 pub struct Record {
     volume: Arc<dyn DataVolume>,
     /// The wallet that the image names.
     owner: Option<Address>,
-    /// `None`: what the disk has is not known.
+    /// The cached header, or `None` if it must be read from the disk.
     kept: Arc<Mutex<Option<Kept>>>,
 }
 
@@ -60,7 +61,7 @@ struct Kept {
     listed_at: Option<Instant>,
 }
 
-/// What a list of peers changed.
+/// The node's peers before and after a change.
 pub(super) struct PeersChange {
     pub before: Vec<PeerState>,
     pub after: Vec<PeerState>,
@@ -71,13 +72,13 @@ impl Record {
         Self { volume, owner, kept: Arc::default() }
     }
 
-    /// From here on the disk is asked.
+    /// Drops the cached header, so that the next access reads the disk.
     pub(super) async fn forget(&self) {
         *self.kept.lock().await = None;
     }
 
-    /// Lends the volume, its UUID and its MAC key, once the record is found genuine; nobody else writes the header
-    /// meanwhile.
+    /// Runs `work` with the volume, its UUID and its MAC key, after the header's MAC has been verified. The
+    /// lock is held meanwhile, so nothing else writes the header.
     pub(crate) async fn with_key<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn DataVolume, [u8; 16], &MacKey) -> T + Send + 'static,
@@ -91,7 +92,7 @@ impl Record {
         .await
     }
 
-    /// Looks at the record and at the files in the volume, while nobody else does.
+    /// Runs `work` with the volume and the verified early state, under the lock.
     pub(crate) async fn with_state<T: Send + 'static>(
         &self,
         work: impl FnOnce(&dyn DataVolume, &EarlyState) -> T + Send + 'static,
@@ -100,7 +101,7 @@ impl Record {
         self.look(move |state| work(&*volume, state)).await
     }
 
-    /// Looks at the record.
+    /// Runs `look` on the verified early state, under the lock.
     pub(super) async fn look<T: Send + 'static>(
         &self,
         look: impl FnOnce(&EarlyState) -> T + Send + 'static,
@@ -114,7 +115,7 @@ impl Record {
         .await
     }
 
-    /// What the disk has, whatever the memory says.
+    /// Reads the custody record from the disk, bypassing the cache.
     pub(super) async fn reread(&self) -> Result<Custody, RecordProblem> {
         self.blocking(|volume, kept| {
             *kept = None;
@@ -126,7 +127,8 @@ impl Record {
         .await
     }
 
-    /// The sealed key goes with the first split, and so does the copy inside the volume.
+    /// Writes the custody record. Once the key is split, this also removes the key sealed to the wallet from
+    /// the header, and the copy of the key from the volume.
     pub(super) async fn write_custody(&self, custody: Custody) -> Result<(), RecordProblem> {
         self.blocking(move |volume, kept| {
             let shared = custody.shares().map(ShareSet::generation);
@@ -144,7 +146,7 @@ impl Record {
         .await
     }
 
-    /// Who owns this node now. `None` if the image names nobody.
+    /// Returns the node's current owner, or `None` if the image names none.
     pub async fn owner(&self) -> Result<Option<Owner>, RecordProblem> {
         let wallet = self.owner;
         self.look(move |state| crate::admission::owner_of(wallet, state)).await
@@ -165,13 +167,14 @@ impl Record {
         .await
     }
 
-    /// None: the cluster's gateway alone says who belongs to it.
+    /// Returns the admission rules, or `None` if the gateway alone decides who belongs to the cluster.
     pub async fn door(&self) -> Result<Option<Door>, RecordProblem> {
         let owner = self.owner;
         self.look(move |state| Door::of(owner, state)).await
     }
 
-    /// Whether this node may erase itself: where its owner admits each node, only with his signature.
+    /// Returns whether this node may erase itself. Where the owner admits each node, that needs a signed
+    /// dismissal.
     pub(super) async fn may_leave(&self, dismissal: Option<String>) -> Result<bool, RecordProblem> {
         let owner = self.owner;
         self.look(move |state| {
@@ -191,7 +194,8 @@ impl Record {
         Ok(ClusterSecret { cluster_secret: Redacted::new(secret), cluster })
     }
 
-    /// The digests of the agent token that a rotation gave the node, and of the one from its enrollment.
+    /// Stores the digests of two agent tokens: the `current` one from a rotation, and the `first` from
+    /// enrollment.
     pub(crate) async fn write_tokens(&self, current: [u8; 32], first: [u8; 32]) -> Result<(), RecordProblem> {
         if self.look(move |state| state.agent_token_sha256 == current).await? {
             return Ok(());
@@ -204,7 +208,7 @@ impl Record {
         .await
     }
 
-    /// The key that is kept inside the volume, if it is and if it opens the volume.
+    /// Returns the copy of the key inside the volume, if there is one and it unlocks the volume.
     pub(super) async fn kept_key(&self) -> Option<VolumeKey> {
         let key =
             self.blocking(|volume, _| Vault::at(volume.root()).volume_key().map_err(RecordProblem::Files));
@@ -217,7 +221,8 @@ impl Record {
         }
     }
 
-    /// The key that the owner brought because the split of this generation was no help, if it is still there.
+    /// Returns the key that the owner supplied when the shares of `generation` could not unlock the node, if
+    /// it is still stored.
     pub async fn recovered_key(&self, generation: u64) -> Option<VolumeKey> {
         let key = self.blocking(move |volume, _| {
             Vault::at(volume.root()).recovered_key(generation).map_err(RecordProblem::Files)
@@ -231,7 +236,7 @@ impl Record {
         }
     }
 
-    /// The key, if it opens the volume.
+    /// Returns the key if it unlocks the volume.
     pub(super) async fn tested(&self, key: VolumeKey) -> Option<VolumeKey> {
         let volume = Arc::clone(&self.volume);
         let test = orama_runtime::blocking(move || {
@@ -279,7 +284,8 @@ fn is_succession(state: &EarlyState, wallet: Option<Address>, text: &str) -> Res
     owner.ok_or(OwnerError::OtherCluster)?.is_succeeded_by(&newer)
 }
 
-/// Takes the record out of the memory, or from the disk; a panic on the way leaves the memory empty.
+/// Takes the state out of the cache, or reads and verifies it from the disk. The caller puts it back, so a
+/// panic in between leaves the cache empty.
 fn take(volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<Kept, RecordProblem> {
     if let Some(now) = kept.take() {
         return Ok(now);
@@ -290,7 +296,7 @@ fn take(volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<Kept, Record
     let mac_key = Vault::at(volume.root()).mac_key().map_err(RecordProblem::Files)?;
     sealed.verify(&mac_key).map_err(RecordProblem::Edited)?;
     if let Some(shares) = state.custody.shares() {
-        // Power went between the commit and the removal.
+        // A power cut between committing the split and removing the stored keys may have left them behind.
         forget_kept_keys(volume, shares.generation());
     }
     if volume.can_seal(&state)
@@ -309,12 +315,12 @@ fn change(
     let mut now = take(volume, kept)?;
     edit(&mut now.state);
     volume.write_early_state(&now.state, &now.mac_key).map_err(RecordProblem::Write)?;
-    // Not reached after a failure: the next look reads the disk, which alone knows.
+    // A failed write returns early and leaves the cache empty, so the next access reads the disk.
     *kept = Some(now);
     Ok(())
 }
 
-/// Those that the split of this generation has made superfluous.
+/// Deletes the copies of the key in the volume that the split of `generation` has made unnecessary.
 fn forget_kept_keys(volume: &dyn DataVolume, generation: u64) {
     let vault = Vault::at(volume.root());
     for removed in [vault.remove_volume_key(), vault.remove_recovered_key_unless_of(generation)] {

@@ -1,9 +1,10 @@
-//! Replaces the volume key after a succession. Each step is found from the disk, so a power cut only repeats one:
+//! Replaces the volume key after a succession. The next step is derived from the disk, so after a power
+//! cut at most one step is repeated:
 //!
 //! 1. a new key is noted inside the volume, and gets a key slot beside the old one;
-//! 2. what the header keeps for the owner is resealed, and an ordinary reshare gives the guardians the new key;
+//! 2. the header's keys are sealed to the new owner, and an ordinary reshare splits the new key;
 //! 3. the owner exports the new recovery file (`renewal`);
-//! 4. when the shares make the new key and the file is exported, the other slots are removed.
+//! 4. once the shares yield the new key and the file is exported, the other key slots are removed.
 
 use std::sync::Arc;
 
@@ -16,15 +17,16 @@ use super::{CustodyActor, KeySource, Record, renewal};
 use crate::describe;
 
 const ALARM: &str = "recovery-file";
-/// Former keys that stay through successions without an export. The header has room for eight.
+/// How many former keys keep their slots across successions without an export. The header has room for eight.
 const FORMER_KEYS_MAX: usize = 4;
 
-/// What this boot has established.
+/// The steps that are known to be complete in this boot, so that they are not repeated.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Progress {
-    /// The numbers of the note's owner and of the one that the header was sealed to.
+    /// Set once the header is resealed: the succession numbers of the note's owner and of the owner sealed
+    /// to.
     sealed: Option<(u64, u64)>,
-    /// The number of the note's owner, once the node unlocks with its key.
+    /// The succession number of the note's owner, set once the node unlocks with the note's key.
     switched: Option<u64>,
 }
 
@@ -32,7 +34,7 @@ pub(super) struct Progress {
 enum Next {
     Done,
     Step,
-    /// The shares of this generation make a former key.
+    /// The shares of this generation yield a former key, so a reshare is needed.
     Reshare(u64),
     AwaitReshare,
     AwaitExport,
@@ -71,13 +73,14 @@ impl CustodyActor {
 
 async fn step(source: &KeySource, is_resharing: bool, progress: &mut Progress) -> Result<Next, RekeyProblem> {
     let record = &source.record;
-    // Whoever else needs the record reports that it cannot be read.
+    // An unreadable header is ignored here, since its other users report that.
     let Ok(Some(owner)) = record.owner().await else { return Ok(Next::Done) };
     if owner.number() == 0 {
         return Ok(Next::Done);
     }
     let note = record.note().await?;
-    // An older header was put back, and the succession will arrive again. No key is sealed to the former owner.
+    // An older header was restored, and the succession will arrive again. Until then do nothing, so that no
+    // key is sealed to the former owner.
     if note.owner > owner.number() {
         return Ok(Next::Done);
     }
@@ -95,7 +98,8 @@ async fn step(source: &KeySource, is_resharing: bool, progress: &mut Progress) -
         return Ok(Next::Step);
     }
     if progress.switched != Some(note.owner) {
-        // A reshare that began before the new slot existed commits the former key. Every later one takes the new key.
+        // Wait for a running reshare: if it began before the new key slot existed, it commits the former key.
+        // Every later one uses the new key.
         if is_resharing {
             return Ok(Next::AwaitReshare);
         }

@@ -1,5 +1,6 @@
-//! The recovery file for a replaced volume key. It is made on request and stored nowhere. Everything in it is bound to
-//! the volume key, so a gateway can neither change a part of it nor forge the receipt that retires the former file.
+//! Makes the recovery file for a replaced volume key. The file is made on request and never stored. All of it
+//! is bound to the volume key, so a gateway can neither alter it nor forge the receipt that retires the
+//! former file.
 
 use std::net::Ipv4Addr;
 
@@ -20,7 +21,7 @@ use zeroize::Zeroizing;
 use super::record::rekey::{RekeyProblem, is_operator, seal};
 use super::{CustodyActor, KeySource, PeersProblem, Record, RecordProblem};
 
-/// Seconds between packets that keep the way to the operator's machine open.
+/// The WireGuard keepalive interval, which keeps the path from the operator's machine open.
 const KEEPALIVE_SECONDS: u16 = 25;
 
 #[derive(Clone, Debug, Message)]
@@ -42,10 +43,11 @@ pub enum RenewalProblem {
 }
 
 impl RenewalProblem {
-    /// For an HTTP response.
+    /// Returns the HTTP status code for this error.
     pub fn status(&self) -> u16 {
         match self {
-            // A reshare may just have moved the key.
+            // These are worth a retry. `NoKey`, for example, can mean that a reshare has just replaced the
+            // shares.
             Self::NotYet(_) | Self::Key(RekeyProblem::NoKey) | Self::Peers(PeersProblem::NotOpen) => 503,
             Self::Receipt | Self::NoAddress | Self::Key(RekeyProblem::NoSuccession) => 409,
             Self::Key(_) | Self::Peers(_) => 500,
@@ -81,7 +83,8 @@ fn operator_key(key: &VolumeKey) -> String {
     PrivateKey::from_bytes(Derived::OperatorKey.of(key.expose())).public().to_string()
 }
 
-/// The file's peer in the header is the only record of an export.
+/// Returns whether the recovery file for `key` was exported. Its peer in the header is the only record of
+/// that.
 pub(super) async fn is_exported(record: &Record, key: &VolumeKey) -> Result<bool, RecordProblem> {
     let operator = operator_key(key);
     record
@@ -91,7 +94,8 @@ pub(super) async fn is_exported(record: &Record, key: &VolumeKey) -> Result<bool
         .await
 }
 
-/// That of the former file, or else the last one of the mesh, which gateways do not give to nodes.
+/// Returns the mesh address for the recovery file's peer: that of the former file, or else the mesh's last
+/// address, which gateways never give to a node.
 fn operator_address(state: &EarlyState) -> Option<Ipv4Addr> {
     let peers = &state.wireguard.peers;
     if let Some(former) = peers.iter().find(|peer| is_operator(peer)) {
@@ -103,7 +107,7 @@ fn operator_address(state: &EarlyState) -> Option<Ipv4Addr> {
     (!is_taken && last != own.addr()).then_some(last)
 }
 
-/// With the file's peer, if the request has the receipt for it.
+/// Makes the recovery file. If the request carries a valid receipt, it also returns the file's peer.
 async fn make(
     source: &KeySource,
     request: &RenewalRequest,

@@ -1,4 +1,5 @@
-//! Takes a list of peers: to the disk first, then to WireGuard, then to the machine of the key's life and to the services.
+//! Applies changes to the peers: first to the header, then to WireGuard, and then to the key's state machine
+//! and the services.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,7 +106,7 @@ impl Handler<Meet> for CustodyActor {
 }
 
 impl CustodyActor {
-    /// What this writes to the disk, WireGuard and everybody on this node learn of next.
+    /// Runs `write` on the header, and then passes the resulting peers to WireGuard and the rest of the node.
     pub(super) fn take(
         &self,
         write: impl AsyncFnOnce(&Record) -> Result<Option<PeersChange>, PeersProblem> + 'static,
@@ -130,7 +131,8 @@ impl CustodyActor {
                 None => {}
             }
             *behind = false;
-            // After WireGuard has dropped a removed peer, whose limit ends here.
+            // Update the packet filter only now. A removed peer loses its restriction here, so WireGuard must
+            // already have dropped it.
             let limits = record.look(Limits::of).await.map_err(PeersProblem::Record)?;
             limits.enforce(&wg, &facts).await.map_err(PeersProblem::WireGuard)?;
             record.with_state(told).await.map_err(PeersProblem::Record)
@@ -186,8 +188,8 @@ impl Handler<MayLeave> for CustodyActor {
     }
 }
 
-/// Brings WireGuard to the peers `after`. With `before`, it touches only those that differ. A peer that is heard keeps its
-/// endpoint: the handshake proves more than a list.
+/// Sets WireGuard's peers to `after`. If `before` is given, only the peers that differ are touched. A
+/// reachable peer keeps its current endpoint, since a handshake is better evidence than a list.
 async fn apply(
     wg: &Link<WgActor>,
     before: Option<&[PeerState]>,

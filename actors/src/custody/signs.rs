@@ -1,5 +1,6 @@
-//! Signs of life for the holders of the key, so that they know when shares may go out at once: every minute while the
-//! volume is open, and before an orderly reboot. Also tracks which of them answer.
+//! Heartbeats to the guardians that hold shares of the key, from which they decide whether to release a share
+//! without a hold. One is sent every minute while the volume is unlocked, and an announcement before an
+//! orderly reboot. This module also tracks which guardians answer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -14,36 +15,38 @@ use tokio::sync::watch;
 
 use super::{CustodyActor, Open};
 
-/// A guardian that does not know of signs of life may be replaced by one that does.
+/// How long a guardian without heartbeat support is skipped. It is then tried again, as it may be upgraded.
 const UNKNOWN_ROUTE_PAUSE: Duration = Duration::from_secs(3600);
-/// How long an orderly reboot may take, firmware and a check of the file system included, seconds.
+/// How long an orderly reboot may take, including the firmware and a file system check.
 const REBOOT_SECONDS: u64 = 1800;
 
-/// Tells the holders that this node reboots on purpose. Answered when they know, or could have.
+/// Announces an intentional reboot to the guardians. The reply comes when all have answered or timed out.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct AnnounceReboot;
 
-/// A host whose guardian does not answer for so long counts as silent, although WireGuard hears it.
+/// A guardian that has not answered for this long counts as unreachable, even if WireGuard hears its host.
 const MUTE_AFTER: Duration = Duration::from_secs(900);
 
 #[derive(Default)]
 pub(super) struct Signs {
-    /// Guardians that do not know of signs, until when they are left alone.
+    /// The guardians without heartbeat support, and until when each is skipped.
     unknown_route: BTreeMap<Ipv4Addr, Instant>,
-    /// Guardians that do not answer, and since when. They are asked until they do, holders or not.
+    /// The guardians that do not answer, and since when. They keep getting heartbeats even if they hold no
+    /// share.
     mute: BTreeMap<Guardian, Instant>,
     silent: watch::Sender<bool>,
 }
 
 impl Signs {
-    /// Stops heartbeats permanently, including those under way.
+    /// Stops heartbeats permanently, including those in flight.
     pub fn fall_silent(&mut self) {
         self.silent.send_replace(true);
     }
 
-    /// Runs a heartbeat, and abandons it at [`Self::fall_silent`]. It then either sends nothing more, or has sent its
-    /// last request in a session older than any that follows; guardians order it by that session.
+    /// Runs a heartbeat, and cancels it when [`Self::fall_silent`] is called. A cancelled heartbeat may
+    /// already have sent its request, but in a session older than any that follows, and guardians order
+    /// requests by their session.
     fn unless_silent<F: Future>(&self, heartbeat: F) -> impl Future<Output = Option<F::Output>> + use<F> {
         let mut silent = self.silent.subscribe();
         async move {
@@ -63,7 +66,7 @@ impl Signs {
         wanted.into_iter().collect()
     }
 
-    /// Takes those out of who is heard whose guardian has long been silent.
+    /// Removes from `heard` the hosts whose guardian has not answered for [`MUTE_AFTER`].
     pub fn strike_mute(&self, heard: &mut BTreeSet<Ipv4Addr>, now: Instant) {
         for (guardian, _) in self.mute.iter().filter(|(_, since)| now >= **since + MUTE_AFTER) {
             heard.remove(&guardian.wg_ip);
@@ -85,7 +88,7 @@ impl Signs {
                 self.unknown_route.insert(guardian.wg_ip, now + UNKNOWN_ROUTE_PAUSE);
                 tracing::info!("the guardian of {} does not support heartbeats", guardian.node_id);
             }
-            // WireGuard's silence and a guardian's are told elsewhere.
+            // This is only a debug message, because unreachable peers and guardians are reported elsewhere.
             Err(refusal) => tracing::debug!("cannot send a heartbeat to {}: {refusal:?}", guardian.node_id),
         }
     }
@@ -95,7 +98,8 @@ impl CustodyActor {
     /// Sends a heartbeat. Once a reboot is announced it repeats that instead, since the services may take
     /// longer to stop than one announcement lasts.
     pub(super) fn show_alive(&mut self, context: &mut Context<Self>) {
-        // A node that is leaving announces nothing, or a guardian that missed the deletion would release its share.
+        // A leaving node sends nothing. Otherwise a guardian that missed the deletion would release its
+        // share.
         let Some(open) = self.open.as_mut().filter(|open| open.withdrawal.is_none()) else { return };
         if *open.signs.silent.borrow() {
             return context.notify(AnnounceReboot);
@@ -118,7 +122,7 @@ impl Open {
         &mut self,
         presence: Presence,
     ) -> impl Future<Output = Vec<(Guardian, Result<bool, Failure>)>> + use<> {
-        // Taken out only while the machine makes a step, which waits for nothing.
+        // `lifecycle` is `None` only during a synchronous step, or once the node is leaving.
         let holders = self.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().guardians());
         self.signs.mute.retain(|guardian, _| self.candidates.contains_key(guardian));
         let holders = self.signs.wanted_by(holders.unwrap_or_default(), orama_runtime::now());
@@ -138,7 +142,7 @@ impl Handler<AnnounceReboot> for CustodyActor {
 
     fn handle(&mut self, _: AnnounceReboot, _: &mut Self::Context) -> Self::Result {
         let Some(open) = self.open.as_mut() else { return Box::pin(std::future::ready(()).into_actor(self)) };
-        // A sign of life after the announcement would take it back.
+        // A heartbeat that arrived after the announcement would cancel it.
         open.signs.fall_silent();
         let shown = open.show(Presence::Rebooting { for_seconds: REBOOT_SECONDS });
         Box::pin(shown.into_actor(self).map(|answers, actor, _| actor.take_answers(answers)))
@@ -194,7 +198,7 @@ mod tests {
         let late = begin + MUTE_AFTER;
         signs.answered(&guardian(1), Err(Failure::Unreachable("refused".into())), late);
         assert_eq!((heard(&signs, late - Duration::from_secs(1)), heard(&signs, late)), (2, 1));
-        // Split around meanwhile, and asked all the same.
+        // The guardian keeps getting heartbeats even after a reshare has left it without a share.
         assert_eq!(signs.wanted_by(BTreeSet::new(), late), [guardian(1)]);
         signs.answered(&guardian(1), Ok(true), late);
         assert_eq!(heard(&signs, late), 2);

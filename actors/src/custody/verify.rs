@@ -1,5 +1,6 @@
-//! Asks the holders whether they still have their shares: periodically, and when the disruption budget needs to know.
-//! Reports each loss to the life cycle, which decides on a reshare, and raises the alarm.
+//! Asks the guardians whether they still have their shares, both periodically and when the disruption budget
+//! needs to know. Each loss raises an alarm and is reported to the key's state machine, which decides on a
+//! reshare.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,28 +17,30 @@ use orama_protocol::keys::ShareCheck;
 use super::CustodyActor;
 
 const ALARM: &str = "shares";
-/// The alarm outlasts the reshare by so many checks, so that the gateway sees it.
+/// The alarm stays raised for this many check intervals after the reshare, so that the gateway sees it.
 const ALARM_CHECKS: u32 = 3;
 
-/// Answered when every holder has answered or timed out. `None`: the volume is not open.
+/// Checks the shares. The reply comes when every holder has answered or timed out, and is `None` if the
+/// volume is locked.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "Option<ShareCheck>")]
 pub struct VerifyShares;
 
-/// What the holders answered last.
+/// The results of earlier checks, by the guardian's mesh address.
 #[derive(Default)]
 pub(super) struct Verified {
-    /// Entries of shares that had the right digest.
+    /// The list entries of shares whose digest has been verified.
     entries: BTreeMap<Ipv4Addr, SecretEntry>,
-    /// Since when these have answered only with errors.
+    /// Since when each failing guardian has answered only with errors.
     failing: BTreeMap<Ipv4Addr, Duration>,
 }
 
 type Verdict = Result<Option<SecretEntry>, Failure>;
 
 impl Verified {
-    /// Whether the holder has its share; `None` if that is not known. Errors are a loss, as from a damaged store, once they
-    /// have lasted for one and a half check intervals, however many checks fall into them.
+    /// Returns whether the holder has its share, or `None` if that is unknown. Errors, such as those of a
+    /// damaged store, count as a loss once they have lasted one and a half check intervals, regardless of how
+    /// many checks ran in that time.
     fn judge(
         &mut self,
         holder: Ipv4Addr,
@@ -89,7 +92,8 @@ impl CustodyActor {
         mut verdicts: Vec<(Verdict, Holder)>,
         context: &mut Context<Self>,
     ) -> Option<ShareCheck> {
-        // A split that was committed meanwhile has just been read back.
+        // If a reshare was committed meanwhile, these results are obsolete, and it has just verified its own
+        // shares.
         if self.open.as_ref()?.lifecycle.as_ref()?.custody().generation() != generation {
             verdicts.clear();
         }

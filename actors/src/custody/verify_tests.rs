@@ -1,4 +1,4 @@
-//! When a holder's errors count as a lost share.
+//! Tests of when a holder's errors count as a lost share.
 
 use orama_protocol::guardian::RATE_WINDOW_SECONDS;
 

@@ -1,7 +1,8 @@
 //! Returns the volume key to the owner's wallet when the cluster shrinks.
 //!
-//! The node seals nothing itself, as it cannot know that the wallet decrypts or that the owner still has a file that
-//! reaches it. The cluster's copy of its recovery file proves both, and that copy's sealed key goes into the header.
+//! The node does not seal the key itself, because it cannot know that the wallet can decrypt it, or that the
+//! owner still has a file that reaches the node. The cluster's copy of the node's recovery file proves both,
+//! and the sealed key from that copy is written to the header.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ pub(super) const RETURNED: &str = "too few guardians stay: the volume key is wit
 /// How long the response waits for the key to return to the wallet, so that the next status shows it.
 const RETURN_WAIT: Duration = Duration::from_secs(3);
 
-/// Verifies the copy of this node's recovery file. Until the next boot, the key may then return to the wallet.
+/// Verifies the cluster's copy of this node's recovery file. After that, and until the next boot, the key may
+/// return to the wallet.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), ProofProblem>")]
 pub struct ProveWallet(pub RecoveryCopy);
@@ -50,7 +52,7 @@ impl ProofProblem {
     }
 }
 
-/// A sealed volume key that the owner has opened.
+/// A sealed volume key that the owner is known to have decrypted.
 pub(super) struct Proof {
     sealed_key: String,
     fingerprint: String,
@@ -112,7 +114,8 @@ impl Open {
         self.wallet = proof;
     }
 
-    /// Drops a proof that is not for the gathered key, as after a succession.
+    /// Drops the proof if it is for another key than the one just reconstructed, as happens after a
+    /// succession.
     pub(super) fn drop_outdated_proof(&mut self) {
         if let (Some(proof), Some(key)) = (&self.wallet, &self.hand.key)
             && proof.fingerprint != fingerprint(key)
@@ -123,7 +126,8 @@ impl Open {
 }
 
 impl CustodyActor {
-    /// Writes the record without shares. Returns the event if the result is known at once.
+    /// Writes the custody record that returns the key to the wallet. Returns an event only if it fails at
+    /// once.
     pub(super) fn write_return(&mut self, custody: Custody, context: &mut Context<Self>) -> Option<Event> {
         let open = self.open.as_mut()?;
         let (Some(proof), Some(key)) = (&open.wallet, open.hand.key.take()) else {

@@ -1,6 +1,7 @@
-//! A node that leaves its cluster deletes its own shares at its guardians, while it can still reach them: best effort, all
-//! at once, and within a limit, so that nothing is held up. Only for a node whose header is marked: from then on no new
-//! split can begin, and every boot erases the header, so that shares that are gone are missed by nobody.
+//! A node that leaves its cluster deletes its own shares at its guardians while it can still reach them. This
+//! is best effort, in parallel and with a timeout, so that it never blocks the departure. It happens only
+//! after the header is marked as leaving: from then on no reshare can begin and every boot erases the header,
+//! so the shares are no longer needed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,30 +19,31 @@ use super::ask::Asker;
 use super::{CustodyActor, Open};
 use crate::ports::Console;
 
-/// How long the record may take to be read on a node that leaves as soon as it runs.
+/// How long to wait for the header to be read, on a node that is told to leave right after it has started.
 pub(crate) const OPEN_LIMIT: Duration = LEAVE_RECORD_LIMIT;
-/// How long a share that is on its way to a guardian may take to arrive before it is deleted there.
+/// How long to wait for requests in flight, so that no share arrives at a guardian after the deletion.
 const UNDER_WAY: Duration = Duration::from_secs(2);
-/// How long a guardian that does not answer is asked again: the others move their shares away from this node at the same
-/// time, and keep it busy.
+/// How long a guardian that times out is retried. It may be busy, because the other nodes reshare at the same
+/// time to move their shares off this node.
 const PATIENCE: Duration = WITHDRAW_LIMIT.saturating_sub(UNDER_WAY).saturating_sub(Duration::from_secs(1));
-/// When the answer comes at the latest, whatever the guardians do.
+/// The time within which [`WithdrawShares`] is answered, whatever the guardians do.
 pub(crate) const WITHDRAW_LIMIT: Duration = LEAVE_SHARES_LIMIT;
 
 pub(crate) const MAY_BE_LEFT: &str =
     "this node's shares may be left at its guardians: overwrite this whole disk before it leaves your hands";
 
-/// Under way or done: whoever asks again gets the same answer.
+/// A withdrawal that is running or finished. A repeated request waits for the same one.
 pub(super) type Withdrawal = Shared<LocalBoxFuture<'static, ()>>;
 
-/// Answered once the record is read. For a node that is about to be marked: a marked header is not read any more, and
-/// without its record nobody knows who has the shares.
+/// Waits until the actor has read the header. Send it before marking the header as leaving: a marked header
+/// is no longer read, and only the header says which guardians have shares.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct UntilOpen;
 
-/// Deletes every share of this node's key at everybody who may have one. Answered when that is done or cannot be, and
-/// then the console has been told; false when this actor does not know who they are.
+/// Deletes the shares of this node's key at every guardian that may have one. The reply comes after the
+/// outcome has been printed on the console. It is false if the header has not been read, so the guardians are
+/// unknown.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "bool")]
 pub struct WithdrawShares;
@@ -70,14 +72,15 @@ impl Handler<WithdrawShares> for CustodyActor {
 }
 
 impl Open {
-    /// The machine makes no step after this.
+    /// Starts deleting the shares, or returns the withdrawal that has begun. It stops the state machine for
+    /// good.
     fn withdraw(&mut self, console: Arc<dyn Console>) -> Withdrawal {
         if let Some(begun) = &self.withdrawal {
             return begun.clone();
         }
         self.signs.fall_silent();
         let custody = self.lifecycle.take().map(|lifecycle| lifecycle.custody().clone());
-        // Those with shares of an attempt or of a former split, too.
+        // Include the guardians that may have shares of an unfinished or a former split.
         let guardians: BTreeSet<Guardian> = custody
             .iter()
             .flat_map(|custody| custody.guardians().into_iter().chain(custody.stale().iter().cloned()))
@@ -108,7 +111,8 @@ async fn withdraw_from(asker: &Asker, guardians: BTreeSet<Guardian>) -> Vec<(Gua
     join_all(asked).await
 }
 
-/// Asks again where no answer came in time, and gives up after the limit. What a busy guardian has begun is not cut off.
+/// Retries `delete` after each timeout, until `limit` has passed. Each attempt runs to its own timeout, so
+/// that a busy guardian can finish what it has begun.
 async fn patiently<F>(limit: Duration, mut delete: impl FnMut() -> F) -> Result<(), Failure>
 where
     F: Future<Output = Result<(), Failure>>,
@@ -124,7 +128,7 @@ where
     tokio::time::timeout(limit, until_answered).await.unwrap_or(Err(Failure::TimedOut))
 }
 
-/// For the console: the log ends with the volume.
+/// Describes the outcome for the console. The log is not enough, since it is erased with the volume.
 fn told(answers: &[(Guardian, Result<(), Failure>)], volume: [u8; 16]) -> String {
     let left: Vec<String> = answers
         .iter()

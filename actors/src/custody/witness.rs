@@ -1,5 +1,5 @@
-//! The node as a witness of the gateways' audit log: it keeps the head in its volume, and vouches for it with its WireGuard key, which no
-//! gateway has.
+//! Makes the node a witness of the gateways' audit log. It stores the log's head in its volume, and attests
+//! to it with its WireGuard key, which no gateway has.
 
 use std::io;
 
@@ -11,7 +11,7 @@ use orama_volume::{DataVolume, EarlyState};
 use super::CustodyActor;
 use crate::state_file::StateFile;
 
-/// Starting over after damage would hide a rewritten log.
+/// A damaged file is an error, because starting over would hide a rewritten log.
 const FILE: StateFile<Witnessed> = StateFile { name: "audit-head", limit_bytes: 4096, if_damaged: None };
 
 #[derive(Message)]

@@ -1,5 +1,5 @@
-//! The guardian's questions about the peers behind its clients: where they are, which machine an identity is, and
-//! whether the owner has dismissed it. WireGuard answers who is at a mesh address.
+//! Answers the guardian's questions about its clients: which endpoint a peer has, which machine an identity
+//! belongs to, and whether the owner has dismissed it. WireGuard says which key is at a mesh address.
 
 use std::net::Ipv4Addr;
 

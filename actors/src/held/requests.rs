@@ -1,5 +1,5 @@
-//! The guardian's requests, each answered from what is held or by a change of it. Owns the wire's texts and bounds; when
-//! something may be changed is decided in `held.rs`.
+//! Handles the guardian's requests by reading or changing the held shares. This module owns the wire format
+//! and its limits, and `held.rs` decides when changes are allowed.
 
 use base16ct::lower::encode_string as hex;
 use base64::Engine;
@@ -15,13 +15,13 @@ use crate::describe;
 use crate::socket::line_of;
 use crate::supervise::lock;
 
-/// Secrets other than shares of disk keys have no quota for each peer, so they may not fill the store beyond this.
+/// How far secrets other than shares of disk keys may fill the store. They have no per-peer quota.
 const OTHER_SECRETS_LIMIT_BYTES: usize = HELD_SECRETS_LIMIT_BYTES / 4;
 
 impl HeldShares {
-    /// A line of the guardian, and the answer's.
+    /// Parses one request line from the guardian, and returns the response line.
     pub async fn answer_line(&self, line: Zeroizing<Vec<u8>>) -> Zeroizing<Vec<u8>> {
-        // The text of serde's error would show what stood in the line.
+        // Only the column is reported, because serde's error could quote a secret from the line.
         let response = match serde_json::from_slice::<StoreRequest>(&line) {
             Ok(request) => self.answer(request).await,
             Err(error) => {

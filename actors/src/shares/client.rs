@@ -1,8 +1,8 @@
-//! A node's side of the guardians' V2 secrets API. It judges no share and decides no retry.
+//! The client for the guardians' V2 secrets API. It does not validate shares or retry.
 //!
-//! A node has a plain identity, and a signed one for each guardian. Our guardian only sees the plain one,
-//! and upstream's current guardian only accepts the signed one. Upstream's older guardian gets each share
-//! under both: release 0.4 looks for the plain copy, and only the signed copy survives the guardian's upgrade.
+//! A node has a plain identity, and a signed one for each guardian. Our guardian only sees the plain one, and
+//! upstream's current guardian only accepts the signed one. Upstream's older guardian gets each share under
+//! both: release 0.4 looks for the plain copy, and only the signed copy survives the guardian's upgrade.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -28,15 +28,16 @@ use super::http::{answer, answer_within, refused, send, send_json};
 use super::proof::{Operation, ProofKey};
 use super::session::Session;
 
-/// Longest a guardian may take for everything, from the first connection to the share.
+/// The timeout for a whole read, from the first connection until the share has arrived.
 pub const GUARDIAN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Longest it may take to store or delete a share after that: another node writes its disk's header, behind those who came
-/// before.
+/// The additional time allowed for storing or deleting a share. The guardian's node must write its disk
+/// header, possibly after other queued writes.
 const STORE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The same two limits for a reshare. Nobody waits for it, and on a saturated machine a request that is given up and
-/// repeated only adds load. Their sum stays below the pause before a sweep, which waits for late shares.
+/// The longer versions of these two timeouts, for a reshare. No client waits for a reshare, and on an
+/// overloaded machine a request that is abandoned and repeated only adds load. Their sum stays below the
+/// pause before a sweep, which must outlast shares that arrive late.
 const PATIENT_TIMEOUTS: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(40));
-/// Largest list that is read, bytes: 1000 secrets with the longest names.
+/// The largest accepted list of secrets, enough for 1000 with the longest names.
 const LIST_LIMIT_BYTES: usize = 512 * 1024;
 /// Upstream's error for a request without a proof. Only this text tells it from the 401 for an expired
 /// session or a revoked node, which must not make the node change its identity.
@@ -46,8 +47,8 @@ const PROOF_REQUIRED: &str = "invalid ownership signature";
 /// connection included.
 #[derive(Clone)]
 pub struct GuardianClient {
-    /// Lowercase hex SHA-256 of the base64 text of the node's WireGuard private key. Every guardian learns it, so each
-    /// binds it to the node's mesh address.
+    /// The lowercase hex SHA-256 of the base64 text of the node's WireGuard private key. Every guardian
+    /// learns it and could impersonate the node, so guardians bind it to the node's mesh address.
     identity: String,
     /// The signed identities are derived from this key.
     wireguard_key: Option<Arc<PrivateKey>>,
@@ -119,12 +120,13 @@ impl GuardianClient {
         Self { timeout, store_timeout, ..self.clone() }
     }
 
-    /// Says with each share whether the node's release is finalized.
+    /// Returns a client that tells the guardian, with each stored share, whether the node's release is
+    /// finalized.
     pub(crate) fn finalized(&self, is_finalized: bool) -> Self {
         Self { is_finalized, ..self.clone() }
     }
 
-    /// The secret of this name. By default either copy is enough.
+    /// Fetches the secret `name`. By default, either of its two copies is enough.
     pub async fn get(&self, guardian: Ipv4Addr, name: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
         let fetch = async |request: ClientRequest| {
             let response = send(request).await?;
@@ -193,7 +195,7 @@ impl GuardianClient {
         }
     }
 
-    /// Deletes a secret; one that is not there is success.
+    /// Deletes a secret. It is not an error if the secret does not exist.
     pub async fn delete(&self, guardian: Ipv4Addr, name: &str) -> Result<(), Failure> {
         let delete = async |request: ClientRequest| {
             let mut response = send(request).await?;
@@ -219,7 +221,7 @@ impl GuardianClient {
         .await
     }
 
-    /// Succeeds if every copy was changed.
+    /// Runs a put or delete, which succeeds only if every copy was changed.
     async fn write(
         &self,
         guardian: Ipv4Addr,
@@ -286,7 +288,7 @@ async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Failure
 pub(crate) type GuardianAnswer = (usize, Result<Zeroizing<Vec<u8>>, Failure>);
 pub(crate) type Asks = FuturesUnordered<LocalBoxFuture<'static, GuardianAnswer>>;
 
-/// One request per holder, under way at once.
+/// Requests the share from each of `holders`, concurrently.
 pub(crate) fn ask_all(client: &GuardianClient, name: &str, collector: &Collector, holders: &[usize]) -> Asks {
     let set = collector.set().holders();
     let known = holders.iter().filter_map(|index| set.get(*index).map(|holder| (*index, holder.wg_ip)));

@@ -1,7 +1,7 @@
-//! HTTP connections to one guardian, each begun one request ahead: a guardian closes after every answer, and opening
-//! the next connection while the last answer is on its way saves a round trip per request. Never more than one waits
-//! without a request, and they are used in the order in which they were begun, so that a guardian which serves one
-//! connection after the other is never made to wait for the wrong one.
+//! HTTP connections to one guardian, each opened one request ahead. A guardian closes the connection after
+//! every response, so opening the next one while a response is in flight saves a round trip per request. At
+//! most one connection is idle, and they are used in the order in which they were opened, so a guardian that
+//! serves connections sequentially never waits on the wrong one.
 
 use std::cell::RefCell;
 use std::io;
@@ -17,13 +17,13 @@ use tokio::task::JoinHandle;
 
 struct Line {
     guardian: SocketAddr,
-    /// Connections that will still be asked for.
+    /// How many more connections are to be opened ahead of their requests.
     left: u8,
     first: Option<TcpStream>,
     next: Option<Ahead>,
 }
 
-/// A connection that is being made; given up when nobody asks for it any more.
+/// A connection that is being opened ahead of its request. Dropping it cancels the attempt.
 struct Ahead(JoinHandle<io::Result<TcpStream>>);
 
 impl Drop for Ahead {
@@ -32,8 +32,8 @@ impl Drop for Ahead {
     }
 }
 
-/// A client for this many requests to one guardian, one after the other; more work too, only slower. The first
-/// connection is open when this returns.
+/// Returns a client for `requests` sequential requests to one guardian. Further requests work too, but
+/// without a connection opened ahead. The first connection is open when this returns.
 pub(super) async fn client(guardian: SocketAddr, requests: u8, timeout: Duration) -> io::Result<awc::Client> {
     let first = Some(connect(guardian).await?);
     let line = Line { guardian, left: requests.saturating_sub(1), first, next: None };
@@ -57,7 +57,7 @@ pub(super) async fn client(guardian: SocketAddr, requests: u8, timeout: Duration
             Ok(Connection::new(asked.request().clone(), stream))
         }
     });
-    // Redirects are off: an answer that sends us elsewhere is not the guardian's protocol.
+    // Redirects are disabled, since they are not part of the guardian's protocol.
     let builder = awc::Client::builder().timeout(timeout).disable_redirects();
     Ok(builder.connector(awc::Connector::new().timeout(timeout).connector(connector)).finish())
 }
@@ -71,7 +71,8 @@ impl Line {
     }
 }
 
-/// Guardians know a node by its address, and on loopback every call would come from 127.0.0.1.
+/// The source address for connections to guardians. They identify a node by its address, and on loopback
+/// every connection would otherwise come from 127.0.0.1.
 #[cfg(feature = "loopback")]
 pub static CALLS_FROM: std::sync::OnceLock<std::net::Ipv4Addr> = std::sync::OnceLock::new();
 
@@ -92,7 +93,8 @@ mod tests {
 
     const ANSWER: &[u8] = b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 2\r\n\r\nok";
 
-    /// Serves one connection after the other, as the simplest guardian does: a connection out of order would hang.
+    /// The server handles connections sequentially, like the simplest guardian, so using them out of order
+    /// would hang.
     #[actix_rt::test]
     async fn each_request_has_its_connection_in_order_and_no_connection_is_left_over() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -20,16 +20,17 @@ pub(crate) enum DealError {
 
 pub(crate) type Encoded = Zeroizing<Vec<u8>>;
 
-/// Whose key is split, and which split it is.
+/// The node, volume and generation for which a key is split.
 pub(crate) struct SplitFor<'a> {
     pub volume: [u8; 16],
     pub node_id: &'a str,
-    /// Shares are sealed to it.
+    /// The node's WireGuard key, to which the shares are sealed.
     pub private_key: &'a PrivateKey,
     pub generation: u64,
 }
 
-/// One envelope per guardian, in the guardians' order, and the record of who holds which.
+/// Splits the key. Returns the record of who holds which share, and one envelope per guardian, in their
+/// order.
 pub(crate) fn deal(
     key: &VolumeKey,
     threshold: Threshold,

@@ -11,7 +11,7 @@ use orama_protocol::guardian::HELD_DOWN;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Largest answer that is read, bytes. A share envelope has under 300; a guardian that sends more lies.
+/// The largest accepted response. A share envelope has under 300 bytes, so only a faulty guardian sends more.
 const ANSWER_LIMIT_BYTES: usize = 16 * 1024;
 
 type Response = ClientResponse;
@@ -48,7 +48,7 @@ pub(super) async fn refused(response: &mut Response) -> Failure {
     match response.json::<ErrorBody>().limit(ANSWER_LIMIT_BYTES).await {
         Ok(body) => match (seconds, body.error.strip_prefix(HELD_DOWN)) {
             (Some(seconds), Some(text)) => Failure::HeldDown { seconds, text: text.to_owned() },
-            // Its rate limit ends within a minute, and says nothing about the guardian or the share.
+            // A rate limit ends within a minute, and does not mean that the guardian or the share is bad.
             _ if status == StatusCode::TOO_MANY_REQUESTS => Failure::Unreachable(body.error),
             _ => Failure::Refused(body.error),
         },

@@ -36,12 +36,13 @@ impl ProofKey {
         Self(Ed25519KeyPair::from_seed_unchecked(&*seed).expect("any 32 bytes are an Ed25519 seed"))
     }
 
-    /// The only identity for which the guardian accepts this key.
+    /// Returns the identity that belongs to this key. The guardian accepts the key for no other.
     pub fn identity(&self) -> String {
         hex(&Sha256::digest(self.0.public_key()))
     }
 
-    /// The guardian accepts these headers while its clock is within 120 s of `unix_seconds`.
+    /// Returns the proof's headers, which the guardian accepts while its clock is within 120 s of
+    /// `unix_seconds`.
     pub fn headers(&self, operation: Operation<'_>, unix_seconds: i128) -> [(&'static str, String); 3] {
         let identity = self.identity();
         let message = match operation {

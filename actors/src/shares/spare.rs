@@ -1,5 +1,6 @@
-//! The node's own copy of K sealed shares, inside its volume. The key is not in memory while the node runs, so only this
-//! lets it reshare when too few of its guardians or their shares are left. It is unreadable while the node is locked.
+//! The node's own copy of K sealed shares, stored inside its volume. The key is not kept in memory, so this
+//! is the only way to reshare when too few guardians or shares are left. The copy is unreadable while the
+//! node is locked.
 
 use std::path::Path;
 
@@ -12,10 +13,11 @@ use crate::describe;
 use crate::state_file::path;
 
 const FILE: &str = "spare-shares";
-/// Holds 85 envelopes, the largest K.
+/// The file's size limit, enough for the largest K of 85 envelopes.
 const LIMIT_BYTES: usize = 64 * 1024;
 
-/// A full disk must not stop a reshare; the shares of an earlier generation give the same key.
+/// Stores the spare shares. Errors are only logged: a full disk must not stop a reshare, and the shares of an
+/// earlier generation yield the same key.
 pub(crate) fn keep(volume_root: &Path, lines: &str) {
     if let Err(error) = write_atomically(&path(volume_root, FILE), lines.as_bytes(), 0o600) {
         tracing::warn!("cannot store the spare shares: {}", describe(&error));
@@ -26,7 +28,8 @@ pub(crate) fn lines<'a>(envelopes: impl Iterator<Item = &'a super::Encoded>, k: 
     envelopes.take(k.into()).map(|envelope| STANDARD.encode(envelope) + "\n").collect()
 }
 
-/// Not yet tested against the volume. `None` if the file is missing or damaged.
+/// Reconstructs the key without testing it against the volume. Returns `None` if the file is missing or
+/// damaged.
 pub(crate) fn key(volume_root: &Path, seal: &ShareSeal) -> Option<VolumeKey> {
     let text = read_bounded(&path(volume_root, FILE), LIMIT_BYTES).ok()?;
     let open = |line: &str| Envelope::decode_sealed(&STANDARD.decode(line).ok()?, seal).ok();

@@ -1,6 +1,7 @@
-//! The writes that change the node's peers, under the record's lock. `peers` decides what each input comes to.
-//! A list's revision is not signed, so it only orders lists: it never holds up a dismissal, and counts for nothing
-//! while it is ahead of the clock.
+//! The header writes that change the node's peers, under the record's lock. `peers` computes each result.
+//!
+//! A list's revision is not signed, so it only serves to order lists. It never blocks a dismissal, and a
+//! stored revision is ignored while it is ahead of the clock.
 
 use std::time::Duration;
 
@@ -17,10 +18,10 @@ use crate::custody::{PeersProblem, committee, machines};
 
 /// How far a list's revision may be ahead of the clock, seconds.
 const REVISION_AHEAD_MAX: u64 = 24 * 3600;
-/// Without a list for this long, no gateway reaches the node.
+/// After this long without a peer list, the node assumes that no gateway reaches it.
 const NO_GATEWAY: Duration = LIST_INTERVAL.saturating_mul(3);
 
-/// `None` if no peer has changed.
+/// The result of a write, which is `None` if the header did not change.
 type Written = Result<Option<PeersChange>, PeersProblem>;
 
 /// The new peers, with the signatures that came with them.
@@ -39,7 +40,8 @@ impl Record {
         self.update(move |volume, kept, owner| {
             let (state, revision) = (&kept.state, list.revision);
             let known = state.peers_revision;
-            // An external gateway is trusted. Where nodes have the tokens, the list that is stored may be a forgery.
+            // Skip a repeated revision only if the gateway is external, and therefore trusted. In a
+            // self-hosted cluster other nodes hold this node's token, so the stored list may be a forgery.
             if revision == known && state.cluster.is_none() {
                 return Ok(None);
             }
@@ -77,7 +79,7 @@ impl Record {
         }
     }
 
-    /// Takes those whom the owner admitted and who are not known.
+    /// Adds the machines in `named` that the owner admitted and that this node does not know yet.
     pub(in crate::custody) async fn write_newcomers(&self, mut named: Vec<Peer>, from: Informant) -> Written {
         self.update(move |volume, Kept { state, listed_at, .. }, owner| {
             let has_gateway = listed_at.is_some_and(|at| orama_runtime::elapsed(at) < NO_GATEWAY);
@@ -120,7 +122,8 @@ impl Record {
         .await
     }
 
-    /// Adds the checkpoint to what the header remembers. Returns whether one of its machines is still a peer.
+    /// Merges the checkpoint into the header's removed machines. Returns whether one of those is still a
+    /// peer.
     pub(in crate::custody) async fn write_checkpoint(
         &self,
         checkpoint: Checkpoint,
@@ -169,7 +172,7 @@ impl Record {
 }
 
 impl Update {
-    /// One that leaves the revision as it is.
+    /// Returns an update that keeps the header's current revision.
     fn of(state: &EarlyState, merged: Result<Merged, ListProblem>) -> Result<Self, PeersProblem> {
         let list = PeerList { revision: state.peers_revision, ..PeerList::default() };
         Ok(Self { merged: merged.map_err(PeersProblem::List)?, list })
@@ -179,7 +182,8 @@ impl Update {
         state.first.map(|first| first || self.list.begins.as_ref() == Some(&state.node_id))
     }
 
-    /// Stores the signatures, before the header gains a peer whose role they decide. Returns whether the header changes.
+    /// Stores the signatures, and returns whether the header needs to change. They must be stored before the
+    /// header gains a peer, because they decide its role.
     fn prepare(&self, volume: &dyn DataVolume, state: &EarlyState, owner: Option<Address>) -> bool {
         let Merged { peers, cluster, gone, dismissed, removed, .. } = &self.merged;
         if let Some(cluster) = cluster {

@@ -1,5 +1,5 @@
-//! The writes of a key replacement, under the record's lock: its note in the volume, the key slots and the header.
-//! `custody::rekey` orders them.
+//! The writes of a key replacement, under the record's lock: the progress note in the volume, the LUKS key
+//! slots and the header. `custody::rekey` decides their order.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -37,12 +37,12 @@ pub enum RekeyProblem {
     NoSuccession,
 }
 
-/// What the volume knows of the latest replacement.
+/// The record in the volume of the latest key replacement.
 #[derive(Default)]
 pub struct Note {
-    /// The number of the owner that it is for.
+    /// The succession number of the owner for whom the key is replaced.
     pub owner: u64,
-    /// The new key, until it is the only one.
+    /// The new key. It is stored only until the old keys' slots have been removed.
     pub key: Option<Arc<VolumeKey>>,
 }
 
@@ -50,7 +50,8 @@ pub fn seal(owner: &Owner, key: &[u8; KEY_BYTES]) -> Result<String, RekeyProblem
     Ok(seal_to_owner(owner, key).ok_or(RekeyProblem::NoSuccession)??)
 }
 
-/// The peer of a node or recovery file: a gateway's has no node id either, but it has an endpoint.
+/// Returns whether this is the peer of a node file or recovery file. A gateway's peer has no node ID either,
+/// but it has an endpoint.
 pub fn is_operator(peer: &PeerState) -> bool {
     peer.node_id.is_none() && peer.endpoint.is_none() && peer.allowed_ips.len() == 1
 }
@@ -59,7 +60,7 @@ fn path(root: &Path) -> PathBuf {
     root.join(AGENT_DIRECTORY).join(FILE)
 }
 
-/// A damaged note counts as none: the replacement then starts again from the key that unlocks the node.
+/// Reads the note. A damaged one counts as missing, so the replacement starts again from the current key.
 fn read(root: &Path) -> Result<Note, RekeyProblem> {
     let is_mounted = root.join(AGENT_DIRECTORY).is_dir();
     let bytes = match read_bounded(&path(root), NUMBER_BYTES + KEY_BYTES) {
@@ -93,7 +94,8 @@ impl Record {
         Ok(written.await?)
     }
 
-    /// The note's key, if it opens the volume. A doubt is an error, as the caller would split the former key instead.
+    /// Returns the note's key if it unlocks the volume. If that cannot be determined, the result is an error
+    /// and not `None`, since the caller would then split the former key.
     pub(in crate::custody) async fn next_key(&self) -> Result<Option<VolumeKey>, RekeyProblem> {
         let Some(key) = self.note().await?.key else { return Ok(None) };
         let key = VolumeKey::from_slice(key.expose())?;
@@ -120,7 +122,8 @@ impl Record {
         Ok(self.blocking(move |volume, _| Ok(volume.retire_other_keys(&key, tolerated))).await??)
     }
 
-    /// Reseals what the header keeps for the owner: the TPM's key, and the volume's while the wallet keeps that.
+    /// Seals the header's keys to the new owner: the state key, which the TPM also protects, and the volume
+    /// key if the wallet keeps that.
     pub(in crate::custody) async fn write_sealed(
         &self,
         owner: &Owner,
@@ -174,7 +177,7 @@ impl Record {
         self.blocking(move |volume, kept| Ok(write(volume, kept))).await?
     }
 
-    /// Makes this the only peer of a node or recovery file.
+    /// Replaces all peers of node files and recovery files with `operator`.
     pub(in crate::custody) async fn write_operator(
         &self,
         operator: PeerState,
