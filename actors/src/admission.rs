@@ -1,5 +1,5 @@
-//! Whom a node takes as a peer, and whom it lets go, where the owner's wallet says so for each node of the cluster: no gateway, and nobody
-//! who took one over, lets a machine in or has one erased.
+//! The admission rules of a cluster in which the owner signs each node's admission and dismissal. Under them
+//! neither a gateway nor an attacker who controls one can add a machine or have one erased.
 
 use orama_config::statement::Authority;
 use orama_mesh::{PeerConfig, PublicKey};
@@ -12,12 +12,12 @@ use orama_wallet::invite::InviteSignature;
 use orama_wallet::owner::Owner;
 use orama_wallet::statement::{Admission, Dismissal, WireguardKey};
 
-/// Of one cluster. An image without an owner admits nobody.
+/// The admission rules of one cluster. If the image names no owner, they admit nobody.
 pub struct Door {
     authority: Authority,
-    /// Never let in again.
+    /// The dismissed machines, which are never admitted again.
     dismissed: Vec<Dismissed>,
-    /// Nor are these.
+    /// The machines that a checkpoint lists as removed, which are never admitted again either.
     removed: Checkpoint,
 }
 
@@ -32,18 +32,19 @@ pub(crate) fn is_by_invite(signature: &str) -> bool {
     signature.parse::<InviteSignature>().is_ok()
 }
 
-/// The owner of a node whose image names `wallet`. Successions that this wallet was never part of do not count.
+/// Returns the current owner of a node whose image names `wallet`. Successions are ignored if that wallet was
+/// never part of them.
 pub fn following(wallet: Address, successions: Option<&str>) -> Owner {
     Owner::of(wallet, successions).unwrap_or_else(|_| wallet.into())
 }
 
-/// Who owns the node with this header.
+/// Returns the current owner of the node with this header.
 pub fn owner_of(wallet: Option<Address>, state: &EarlyState) -> Option<Owner> {
     wallet.map(|wallet| following(wallet, state.successions.as_deref()))
 }
 
 impl Door {
-    /// `None` if the header names no cluster whose owner admits each node.
+    /// Returns the header's admission rules, or `None` if it names no cluster whose owner admits each node.
     pub fn of(wallet: Option<Address>, state: &EarlyState) -> Option<Self> {
         Some(Self::new(wallet, state.cluster.as_ref()?, state.dismissed.clone()).remembering(state))
     }
@@ -53,7 +54,7 @@ impl Door {
         Self { authority: Authority::of(owner, self.authority.cluster()), ..self }
     }
 
-    /// `cluster` is the WireGuard key of its first node.
+    /// `cluster` is the cluster's ID, which is the WireGuard key of its genesis node.
     pub fn new(owner: Option<Address>, cluster: &str, dismissed: Vec<Dismissed>) -> Self {
         Self {
             authority: Authority::of_node(owner, Some(cluster)),
@@ -62,7 +63,7 @@ impl Door {
         }
     }
 
-    /// Follows this header's successions, and is also shut for the machines that it remembers as removed.
+    /// Adds the header's successions and its checkpoint of removed machines to the rules.
     #[must_use]
     pub fn remembering(self, state: &EarlyState) -> Self {
         let owner = owner_of(self.authority.wallet(), state);
@@ -77,8 +78,8 @@ impl Door {
         &self.authority
     }
 
-    /// Permanently. Of the oldest, for which the header has no room, only a key prefix stays, and the invites that
-    /// may exist for its id stay void.
+    /// Bans these machines permanently. If the header has no room for all dismissals, the oldest move to the
+    /// checkpoint, which keeps only a key prefix and voids the invites that may exist for their IDs.
     pub fn shut_for(&mut self, machines: Vec<Dismissed>) {
         self.dismissed.extend(machines);
         let now = orama_runtime::unix_seconds();
@@ -98,9 +99,11 @@ impl Door {
         &self.dismissed
     }
 
-    /// Whether the owner says that this node has this key, directly or through an invite. A dismissal voids every invite
-    /// for its node id: the holder has learned the cluster secret, and could countersign another machine. Once a
-    /// checkpoint covers the dismissal, invites that expire after all of those count again.
+    /// Returns whether the owner admitted this node with this key, directly or through an invite.
+    ///
+    /// A dismissal voids every invite for its node ID, because the invite's holder has learned the cluster
+    /// secret and could countersign another machine. Once a checkpoint covers the dismissal, invites that
+    /// expire later than all the voided ones are accepted again.
     pub fn admits(&self, node_id: &str, key: PublicKey, signature: Option<&str>) -> bool {
         let is_removed = self.has_dismissed(node_id, key) || self.removed.covers(node_id, &key.to_string());
         let machine = self.machine(node_id, key).filter(|_| !is_removed).zip(signature);
@@ -121,7 +124,7 @@ impl Door {
             || self.removed.voids_invite(node_id, chain.invite().valid_until.unix_seconds())
     }
 
-    /// Whether this peer is at the address of its node, and at no other.
+    /// Returns whether the peer has exactly one address, and is admitted as the node of that address.
     pub fn admits_peer(&self, peer: &PeerConfig, signature: Option<&str>) -> bool {
         match peer.allowed_ips[..] {
             [address] if address.prefix_len() == 32 => {
@@ -131,19 +134,20 @@ impl Door {
         }
     }
 
-    /// Whether the owner says that the machine with this key is this node no more.
+    /// Returns whether `signature` is the owner's dismissal of this node ID with this key.
     pub fn dismisses(&self, node_id: &str, key: PublicKey, signature: Option<&str>) -> bool {
         let machine = self.machine(node_id, key).zip(signature);
         machine.is_some_and(|((machine, owner), signature)| Dismissal(machine).is_signed(signature, owner))
     }
 
-    /// Only as this node: another may have its place, and the machine another one.
+    /// Returns whether this pair of node ID and key is dismissed. Another machine may take over the ID, and
+    /// the same machine may join under another ID.
     pub fn has_dismissed(&self, node_id: &str, key: PublicKey) -> bool {
         let key = key.to_string();
         self.dismissed.iter().any(|machine| machine.node_id == node_id && machine.public_key == key)
     }
 
-    /// What is said of it, and by whom.
+    /// Returns the admission statement for this machine, and the owner who must have signed it.
     fn machine(&self, node_id: &str, key: PublicKey) -> Option<(Admission, &Owner)> {
         let (owner, cluster) = (self.authority.current()?, self.authority.cluster()?.parse().ok()?);
         let wireguard = WireguardKey::from_bytes(*key.as_bytes());

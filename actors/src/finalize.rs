@@ -1,6 +1,6 @@
-//! A node's part in finalizing its release. It counts the soak period in its own uptime, which no clock step shortens,
-//! and obeys the gateway's two commands only when that has ended or the owner has signed. Whether *every* node runs
-//! the release is the gateway's to know.
+//! A node's part in finalizing its release. It measures the soak period in its own uptime, so that no clock
+//! change can shorten it, and obeys the gateway's two commands only after that period or with the owner's
+//! signature. The gateway must check that *every* node runs the release.
 
 mod machine;
 
@@ -19,24 +19,26 @@ use crate::ports::Slots;
 use crate::state_file::StateFile;
 use crate::supervise::lock;
 
-/// A damaged file starts the soak period again, which is the safe side.
+/// A damaged file restarts the soak period, which is the safe choice.
 const FILE: StateFile<Progress> =
     StateFile { name: "finalize.json", limit_bytes: 4096, if_damaged: Some(Progress::default) };
 const ALARM: &str = "finalize";
 /// How often the soak time is stored: a reboot loses at most this much of it.
 const COUNT_EVERY: Duration = Duration::from_secs(600);
 
-/// Whether every release that this node can roll back to knows the epochs of a recovery. Those came with finalizing.
+/// Returns whether every release that this node can roll back to supports the epochs of a Raft recovery. They
+/// were introduced in the same release as finalizing.
 pub(crate) fn knows_epochs(volume_root: &Path) -> bool {
     matches!(FILE.read(volume_root), Ok(Some(it)) if it.began_with_record || it.finalized.is_some())
 }
 
-/// Whether every release that this node can roll back to keeps rotated secrets. Those came with finalizing.
+/// Returns whether every release that this node can roll back to preserves rotated secrets. They were
+/// introduced in the same release as finalizing.
 pub(crate) fn keeps_secrets(volume_root: &Path) -> bool {
     matches!(FILE.read(volume_root), Ok(Some(it)) if it.is_first || it.finalized.is_some())
 }
 
-/// A handle, for the statements actor. Every call blocks.
+/// The handle through which the statements actor finalizes the release. Its synchronous methods block.
 #[derive(Clone, Default)]
 pub struct Finalizer(Arc<OnceLock<Node>>);
 
@@ -49,7 +51,7 @@ struct Node {
 }
 
 impl Finalizer {
-    /// Once, before the volume is ready.
+    /// Initializes the finalizer. Call it once, before the volume is unlocked.
     pub fn set_up(&self, version: &str, slots: Arc<dyn Slots>, volume_root: &Path) {
         let (version, volume_root) = (version.into(), volume_root.into());
         self.0.get_or_init(|| Node { version, slots, volume_root, progress: Mutex::default() });
@@ -59,7 +61,7 @@ impl Finalizer {
         self.0.get().into_iter().for_each(|node| node.load(facts));
     }
 
-    /// Counts the soak time until the release is final.
+    /// Counts the soak time until the release is finalized.
     pub async fn soak(self, facts: Facts) {
         if facts.watch().wait_for(|node| node.volume_ready).await.is_err() {
             return;
@@ -82,7 +84,7 @@ impl Finalizer {
         if progress.is_unread { Ok(()) } else { FILE.write(&node.volume_root, progress) }
     }
 
-    /// `healthy` is left for the caller.
+    /// Returns the release's finalization status. The caller must fill in `healthy`.
     pub fn release(&self, facts: &Facts) -> Result<NodeRelease, FinalizeError> {
         let node = self.0.get().ok_or(FinalizeError::Locked)?;
         let progress = lock(&node.progress).clone().ok_or(FinalizeError::Locked)?;
@@ -104,7 +106,7 @@ impl Finalizer {
         })
     }
 
-    /// Repeating a command is harmless.
+    /// Carries out one step of finalizing. Repeating a command is harmless.
     pub fn obey(&self, facts: &Facts, command: &FinalizeCommand) -> Result<(), FinalizeError> {
         let (release, node) = (self.release(facts)?, self.0.get().ok_or(FinalizeError::Locked)?);
         match machine::obey(release, command)? {

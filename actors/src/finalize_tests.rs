@@ -1,4 +1,4 @@
-//! Boots of one node, on a directory for its volume and two flags for its boot entries.
+//! Tests of one node across boots, with a directory for its volume and flags for its boot entries.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
@@ -98,7 +98,7 @@ fn a_new_cluster_starts_finalized_and_an_updated_one_does_not() {
 
     let from_older_agent = Machine::new(true);
     assert!(!from_older_agent.boot("2", true).is_due());
-    // A download empties the standby slot.
+    // Downloading a release removes the older boot entry, which must not make the running release due.
     from_older_agent.1.older.store(false, Relaxed);
     assert!(!from_older_agent.boot("2", true).is_due());
 }
@@ -143,7 +143,7 @@ fn a_power_cut_at_any_step_of_finalizing_leaves_it_to_be_repeated() {
     let disarmed = std::fs::read(&file).unwrap();
     boot.obey("2", FinalizeStep::Commit).unwrap();
     let committed = std::fs::read(&file).unwrap();
-    // Until the rename, the old file stands beside any part of the new one.
+    // A power cut before the rename leaves the old file and any prefix of the new one.
     for written in [0, committed.len() / 2, committed.len()] {
         std::fs::write(&file, &disarmed).unwrap();
         std::fs::write(&temporary, &committed[..written]).unwrap();
@@ -165,7 +165,7 @@ fn a_record_that_cannot_be_read_is_replaced_only_by_finalizing_again() {
     let [file, aside] =
         ["finalize.json", "aside"].map(|name| machine.0.path().join(AGENT_DIRECTORY).join(name));
     std::fs::rename(&file, &aside).unwrap();
-    // No link is followed, so reading it fails.
+    // The agent follows no symbolic link, so this makes the file unreadable.
     std::os::unix::fs::symlink(&aside, &file).unwrap();
     let boot = machine.boot("1", true);
     assert!(!boot.1.finalized() && !boot.is_due() && boot.1.alarms().len() == 1);

@@ -1,5 +1,6 @@
-//! A node's secrets in its volume. `credentials.json` holds all of them, so one rename switches epoch, token and
-//! services together. Until a node has that file, they are those of its enrollment: `cluster.secret` and `agent.token`.
+//! A node's secrets in its volume. `credentials.json` holds all of them, so one rename switches the epoch,
+//! the token and the services' secrets together. Until that file exists, the node uses the files from its
+//! enrollment, `cluster.secret` and `agent.token`.
 
 use std::path::Path;
 
@@ -14,12 +15,12 @@ const KEYRING: StateFile<Keyring> =
     StateFile { name: "credentials.json", limit_bytes: 3 * CREDENTIALS_LIMIT_BYTES, if_damaged: None };
 const NODE_KEY: &str = "node.key";
 
-/// What the node's services and its agent use now.
+/// Returns the credentials that the node's services and its agent currently use.
 pub fn credentials(volume_root: &Path) -> Result<Credentials, VaultError> {
     load(volume_root).map(|keyring| keyring.current)
 }
 
-/// The token that gateways present now.
+/// Returns the token that gateways must currently present to this agent.
 pub fn agent_token(volume_root: &Path) -> Result<AgentToken, VaultError> {
     match KEYRING.read(volume_root)?.as_ref().and_then(|keyring| keyring.current.token()) {
         Some(token) => AgentToken::parse(Zeroizing::new(token.into()))
@@ -28,7 +29,7 @@ pub fn agent_token(volume_root: &Path) -> Result<AgentToken, VaultError> {
     }
 }
 
-/// For the enrollment of a worker.
+/// Writes the first keyring of a worker during its enrollment.
 pub fn provision(volume_root: &Path, credentials: &Credentials) -> Result<(), VaultError> {
     let current = Credentials::from_text(credentials.to_text().expose());
     let current =
@@ -41,7 +42,8 @@ pub fn load(volume_root: &Path) -> Result<Keyring, VaultError> {
         Some(keyring) => Ok(keyring),
         None => match Vault::at(volume_root).cluster_secret() {
             Ok(secret) => Ok(Keyring { current: Credentials::of_cluster(&secret), next: None }),
-            // The first keyring may have replaced it between the two reads.
+            // The first keyring may have been written, and the cluster secret's file removed, between the two
+            // reads.
             Err(error) => KEYRING.read(volume_root)?.ok_or(error),
         },
     }
@@ -59,7 +61,7 @@ pub(crate) fn tidy(volume_root: &Path) -> Result<(), VaultError> {
     }
 }
 
-/// The key that grants are sealed to; made at its first use.
+/// Returns the key to which grants are sealed, and generates it on first use.
 pub fn node_key(volume_root: &Path) -> Result<SecretKey, VaultError> {
     let file = path(volume_root, NODE_KEY);
     let kept = read_if_present(&file, 32)?

@@ -1,5 +1,6 @@
-//! The client and server for requests between agents. Routes and their limits come from `orama_protocol::routes`.
-//! A reply is only a hint: the caller verifies a signature before it changes anything durable.
+//! The client and server for requests between agents. The routes and their limits come from
+//! `orama_protocol::routes`. A reply is only a hint: the caller must verify a signature before it changes
+//! anything durable.
 
 mod server;
 
@@ -18,21 +19,22 @@ pub(crate) use server::serve;
 
 use crate::describe;
 
-/// A peer that is off must not use up a route's whole timeout.
+/// The connection timeout. It is short, so that a peer that is off does not use up a route's whole timeout.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PeerError {
     #[error("no reply: {0}")]
     Unreachable(String),
-    /// With the start of the peer's own text.
+    /// The peer answered with this error status. The text is the start of its response body.
     #[error("refused with status {0}: {1}")]
     Refused(u16, String),
     #[error("the reply is malformed or too large")]
     Malformed,
 }
 
-/// Follows no redirect: a peer must not make this node send a request elsewhere. A password is sent as the user `agent`.
+/// Builds a client that follows no redirect, so that a peer cannot make this node send a request elsewhere. A
+/// password is sent with basic authentication as the user `agent`.
 pub(crate) fn client(timeout: Duration, password: Option<&str>) -> awc::Client {
     let connect = fn_service(async |asked: ConnectInfo<Uri>| {
         let host = asked.hostname().trim_matches(['[', ']']);
@@ -55,7 +57,7 @@ pub(crate) struct Request {
     path: String,
 }
 
-/// A request to the agent's server for other nodes.
+/// Starts a request to the server that `node`'s agent runs for its peers.
 pub(crate) fn request(node: Ipv4Addr, route: Route) -> Request {
     Request { route, address: (node, RELEASE_PORT).into(), path: route.path.into() }
 }
@@ -66,7 +68,7 @@ impl Request {
         Self { path: self.route.path_with(argument), ..self }
     }
 
-    /// Adds the query. The value must need no escaping.
+    /// Adds a query string. The value is not escaped, so it must be URL-safe.
     pub fn with(self, name: &str, value: &str) -> Self {
         Self { path: format!("{}?{name}={value}", self.path), ..self }
     }
@@ -111,7 +113,7 @@ impl Request {
     }
 }
 
-/// Chooses which peers to ask. It starts at a random place, so that the nodes do not all ask the same peer at once.
+/// Chooses which peers to ask. It starts at a random position, so that nodes do not all ask the same peer.
 pub(crate) struct RoundRobin(usize);
 
 impl RoundRobin {

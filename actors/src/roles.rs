@@ -1,6 +1,7 @@
-//! Which nodes are workers, and which secrets each node may hold. A node has the role of its admission until the owner's
-//! `roles` statement gives it another. What runs where follows from that in `settings::placement`, and
-//! `membership` takes a node out of what it no longer runs.
+//! Decides which nodes are workers, and which secrets each node may hold. A node has the role of its
+//! admission until the owner's `roles` statement gives it another. `settings::placement` derives from this
+//! which services run where, and `membership` removes a node from the Raft groups of services that it no
+//! longer runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -24,8 +25,8 @@ pub(crate) fn set_machines(facts: &Facts, others: BTreeMap<String, Machine>, doo
     facts.set_workers(other_workers(facts).into_iter().chain(own).collect());
 }
 
-/// Whether the agent may send this service's password to that node. The member list alone does not decide, as this node
-/// may have missed a revocation or a demotion.
+/// Returns whether the agent may send this service's password to that node. The member list alone is not
+/// enough, since this node may have missed a revocation or a demotion.
 pub fn may_ask(facts: &Facts, node_id: &str, service: &str) -> bool {
     if facts.variables().is_some_and(|own| own.node_id == node_id) {
         return true;
@@ -38,12 +39,13 @@ pub fn may_ask(facts: &Facts, node_id: &str, service: &str) -> bool {
     is_admitted && facts.runs_on(node_id, service) && is_recipient(facts, node_id)
 }
 
-/// After a rotation, only a machine that it lists may know this node's secrets, or one that has proven that it holds the
-/// new ones: an admission does not tell a node that joined since from a revoked one.
+/// Returns whether that node may be sent this node's secrets. After a rotation it must be listed in the
+/// rotation, or have proven that it holds the new secrets, because an admission alone does not distinguish a
+/// node that joined since from a revoked one.
 fn is_recipient(facts: &Facts, node_id: &str) -> bool {
     let epoch = facts.secrets().epoch();
     let Some(rotation) = rotation(facts) else { return epoch == 0 };
-    // A node that is enrolled after a rotation has the secrets before the statements.
+    // A node enrolled after a rotation gets the secrets before the statements, and must wait for those.
     let knows_roles = epoch == 0 || rotation.epoch >= epoch && awaited(facts, &rotation).is_none();
     knows_roles && stays(facts, &rotation, node_id)
 }
@@ -59,13 +61,13 @@ pub(crate) fn rotation(facts: &Facts) -> Option<Rotation> {
     facts.statements().latest::<Rotation>().map(|accepted| accepted.body)
 }
 
-/// The kind of a statement that came before this rotation, and has not arrived.
+/// Returns the kind of a statement that precedes this rotation but has not reached this node yet, if any.
 pub(crate) fn awaited<'a>(facts: &Facts, rotation: &'a Rotation) -> Option<&'a String> {
     let held = |kind: &str| facts.statements().statement(kind).map_or(0, |held| held.sequence);
     rotation.after.iter().find_map(|(kind, sequence)| (held(kind) < *sequence).then_some(kind))
 }
 
-/// What fills the private files of a service that starts now.
+/// Returns the secrets and peers that fill the private files of a service that is about to start.
 pub fn of_service(
     facts: &Facts,
     volume_root: &Path,
@@ -88,7 +90,7 @@ pub fn of_service(
     }
 }
 
-/// What a worker is enrolled with in place of the cluster secret.
+/// Parses the credentials that a worker gets at enrollment in place of the cluster secret.
 pub(crate) fn worker_credentials(text: &str) -> Option<Credentials> {
     Credentials::from_text(text).ok().filter(|credentials| credentials.cluster_secret().is_none())
 }
@@ -97,13 +99,14 @@ fn decided(facts: &Facts) -> Roles {
     facts.statements().latest::<Roles>().map(|accepted| accepted.body).unwrap_or_default()
 }
 
-/// What the owner has made this node since its admission.
+/// Returns the role that the owner has assigned to this node since its admission, if any.
 pub(crate) fn own_appointment(facts: &Facts) -> Option<NodeRole> {
     let (node_id, key) = (facts.variables()?.node_id, facts.machines().own_key.clone()?);
     decided(facts).of(&node_id, &key)
 }
 
-/// Node ids, with this one's if it is a worker. A promoted node stays one for itself until it has the cluster secret.
+/// Returns the IDs of all workers, including this node if it is one. A promoted node still counts itself as a
+/// worker until it has the cluster secret.
 pub(crate) fn workers(facts: &Facts, volume_root: &Path) -> BTreeSet<String> {
     let lacks_secret = || credentials(volume_root).is_ok_and(|it| it.cluster_secret().is_none());
     let is_worker = own_appointment(facts) == Some(NodeRole::Worker) || lacks_secret();
@@ -117,14 +120,16 @@ fn other_workers(facts: &Facts) -> Vec<String> {
     others.map(|(node_id, _)| node_id.clone()).collect()
 }
 
-/// What this node should hold. `None` for any other id, and while it needs its secrets to leave a Raft group.
+/// Returns the secrets that this node should hold. Returns `None` for any other `node_id`, and while the node
+/// still needs its current secrets to leave a Raft group.
 pub fn entitlement(facts: &Facts, node_id: &str) -> Option<Entitlement> {
     facts.variables().filter(|own| own.node_id == node_id && !facts.is_retiring())?;
     let role = own_appointment(facts).unwrap_or_else(|| NodeRole::worker_if(facts.is_worker(node_id)));
     Some(for_role(facts, node_id, role))
 }
 
-/// What another node may be granted. `None` unless this machine is that node, stays, and has its role from the owner.
+/// Returns the secrets that another node may be granted. Returns `None` unless `wireguard` is that node's
+/// key, the node is not leaving, and its admission is valid where the owner admits nodes.
 pub fn entitlement_of(facts: &Facts, node_id: &str, wireguard: &str) -> Option<Entitlement> {
     let roles = decided(facts);
     let role = {

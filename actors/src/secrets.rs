@@ -1,6 +1,7 @@
-//! SecretsActor: the one writer of the node's keyring. It takes and issues grants, switches to a new secret epoch, and
-//! restarts the services whose secrets changed. It reads the keyring for each message, and keeps no secret between them.
-//! `orama_config::grant` decides which grant is taken, and `secrets/machine.rs` what to ask for.
+//! SecretsActor is the only writer of the node's keyring. It accepts and issues grants, switches to a new
+//! secret epoch, and restarts the services whose secrets changed. It reads the keyring for each message and
+//! keeps no secret in between. `orama_config::grant` decides which grants are accepted, and
+//! `secrets/machine.rs` what to request.
 
 mod credentials;
 mod machine;
@@ -34,17 +35,17 @@ use crate::socket::line_of;
 use crate::supervise::{Link, RestartBook, Unavailable, in_turn, supervise_forever};
 use crate::{describe, roles};
 
-/// Vouches for the node's key to the holder of this X25519 key.
+/// Builds a grant request, which authenticates the node's key to the holder of this X25519 key.
 #[derive(Message)]
 #[rtype(result = "Result<GrantRequest, SecretsError>")]
 struct Apply(PublicKey);
 
-/// Answers a peer's request.
+/// Issues a grant in reply to a peer's request.
 #[derive(Message)]
 #[rtype(result = "Result<Grant, SecretsError>")]
 struct Issue(GrantRequest);
 
-/// Answered with whether it changed the keyring. `peer` is the WireGuard key of the node that sent it.
+/// Applies a grant, and replies with whether the keyring changed. `peer` is the sender's WireGuard key.
 #[derive(Message)]
 #[rtype(result = "Result<bool, SecretsError>")]
 struct Take {
@@ -56,7 +57,8 @@ struct Take {
 #[rtype(result = "Result<(), SecretsError>")]
 struct Commit(u64);
 
-/// Completes what follows a write of the keyring, in case a power cut interrupted it.
+/// Completes the steps that follow a keyring write, in case a power cut interrupted them. The reply says what
+/// the keyring still lacks.
 #[derive(Message)]
 #[rtype(result = "Result<Need, SecretsError>")]
 struct Settle;
@@ -65,7 +67,7 @@ struct Settle;
 #[rtype(result = "Result<HeldSecret, SecretsError>")]
 struct GetClusterSecret;
 
-/// Invites the other nodes to get their secrets here.
+/// Prompts the other nodes to request their secrets from this one.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct WakePeers;
@@ -91,7 +93,7 @@ pub enum SecretsError {
 }
 
 impl SecretsError {
-    /// For an HTTP response.
+    /// Returns the HTTP status code for this error.
     pub fn status(&self) -> u16 {
         match self {
             Self::Refused(GrantError::Malformed) => 400,
@@ -103,7 +105,7 @@ impl SecretsError {
     }
 }
 
-/// The node's key, vouched for to the holder of this X25519 key.
+/// Returns a grant request, which authenticates the node's key to the holder of the X25519 key `reader`.
 pub async fn request(facts: &Facts, reader: PublicKey) -> Result<GrantRequest, SecretsError> {
     check_rollback(facts)?;
     ask(facts, Apply(reader)).await
@@ -118,7 +120,8 @@ pub async fn answer_line(facts: &Facts, line: &[u8]) -> Option<Zeroizing<Vec<u8>
     })
 }
 
-/// Takes a grant that came with the agent token, and invites the other nodes to get theirs here.
+/// Applies a grant that came with the agent token, and prompts the other nodes to request theirs from this
+/// one.
 pub async fn accept(facts: &Facts, grant: Grant) -> Result<(), SecretsError> {
     if grant.epoch > 0 {
         check_rollback(facts)?;
@@ -126,17 +129,18 @@ pub async fn accept(facts: &Facts, grant: Grant) -> Result<(), SecretsError> {
     ask(facts, Take { grant, peer: None }).await.map(|_| wake_peers(facts))
 }
 
-/// Switches to the prepared epoch, and has the other nodes follow.
+/// Switches to the prepared epoch, and prompts the other nodes to follow.
 pub async fn commit(facts: &Facts, epoch: u64) -> Result<(), SecretsError> {
     ask(facts, Commit(epoch)).await.map(|()| wake_peers(facts))
 }
 
-/// A node that misses this asks by itself within seconds.
+/// Prompts the peers on a best-effort basis. A node that misses this asks on its own within seconds.
 fn wake_peers(facts: &Facts) {
     let _ = facts.secrets().link().tell(WakePeers);
 }
 
-/// A rollback to a release from before rotations would lose the new secrets.
+/// Refuses a rotation while the node could roll back to a release that predates rotations, since that would
+/// lose the new secrets.
 fn check_rollback(facts: &Facts) -> Result<(), SecretsError> {
     let volume_root = facts.secrets().0.volume_root.get().filter(|_| facts.node().volume_ready);
     let is_safe =
@@ -170,12 +174,12 @@ struct SecretsActor {
     pause: Duration,
 }
 
-/// The node as one message finds it.
+/// A snapshot of the node for handling one message.
 struct Node<'a> {
     facts: &'a Facts,
     volume_root: &'a Path,
     id: &'a str,
-    /// The owner's latest.
+    /// The owner's latest rotation statement.
     rotation: Option<&'a Rotation>,
 }
 
@@ -194,8 +198,8 @@ pub fn start(
 }
 
 impl SecretsActor {
-    /// `work` also returns whether it changed the keyring, which is then stored and put to use. A panic here is only an
-    /// error, or a peer could exhaust the actor's restarts.
+    /// Runs `work` on the keyring. If `work` returns that it changed the keyring, the change is stored and
+    /// put to use. A panic becomes an error, since otherwise a peer could exhaust the actor's restarts.
     async fn with_keyring<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Keyring, Node<'_>) -> Result<(T, bool), SecretsError> + Send + 'static,
@@ -209,7 +213,7 @@ impl SecretsActor {
             let (result, is_changed) = work(&mut keyring, Node { facts, volume_root, id, rotation })?;
             if is_changed {
                 let saved = store::save(volume_root, &keyring);
-                // A write can fail after its rename, so the disk says what is in use.
+                // A write can fail after its rename, so reread the file to learn which secrets are in use.
                 keyring = store::load(volume_root)?;
                 facts.set_api_token(ApiToken {
                     digest: agent_token(volume_root)?.sha256(),
@@ -232,7 +236,7 @@ impl SecretsActor {
         done.await.unwrap_or(Err(RecordProblem::Panicked.into()))
     }
 
-    /// What this node's WireGuard key and the other key agree on.
+    /// Returns the X25519 shared secret of this node's WireGuard key and `other`.
     async fn agree(&self, other: PublicKey) -> Result<Zeroizing<[u8; 32]>, SecretsError> {
         let shared = self.record.with_state(move |_, state| {
             PrivateKey::from_base64(state.wireguard.private_key.expose()).ok()?.agree(&other)
@@ -287,7 +291,8 @@ impl Handler<Issue> for SecretsActor {
             let grant = this.with_keyring(move |keyring, Node { facts, rotation, .. }| {
                 let (applicant, wireguard) = (Applicant::open(&request, &shared)?, peer.to_string());
                 note_proof(facts, peer, applicant.issuer);
-                // Or a node that missed a demotion would undo the rotation that followed it.
+                // Wait for the statements that precede the rotation. A node that missed a demotion would
+                // otherwise grant the new secrets to the demoted node.
                 if let Some(kind) = rotation.and_then(|rotation| roles::awaited(facts, rotation)) {
                     return Err(SecretsError::Behind(kind.clone()));
                 }

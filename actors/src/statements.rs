@@ -1,5 +1,6 @@
-//! StatementsActor: verifies the owner's statements and stores them in the ledger, one at a time. They arrive from a
-//! gateway, the CLI or a peer. It also finalizes the release, and acts on no other statement.
+//! StatementsActor verifies the owner's statements and stores them in the ledger, one at a time. They arrive
+//! from a gateway, the CLI or a peer. It also finalizes the release, but leaves acting on all other
+//! statements to other actors.
 
 mod machine;
 mod peers;
@@ -32,11 +33,12 @@ use crate::lifecycle::Load;
 use crate::ports::SlotFailure;
 use crate::supervise::{Link, Outlet, RestartBook, in_turn, supervise_forever};
 
-/// Where the node records who owns it.
+/// Access to the header, where the node records its owner.
 pub(crate) trait Header {
-    /// Read for each statement: a node learns its cluster id late.
+    /// Returns who may sign statements. It is read for each one, since a node may learn its cluster ID only
+    /// later.
     fn authority(&self) -> LocalBoxFuture<'_, Result<Authority, String>>;
-    /// Makes verified successions the authority.
+    /// Stores verified successions, which change who may sign from then on.
     fn keep_successions(&self, text: String) -> LocalBoxFuture<'_, Result<(), AcceptError>>;
 }
 
@@ -76,7 +78,7 @@ pub(crate) struct StatementsActor {
 
 impl Writer for Link<StatementsActor> {}
 
-/// Starts the actor, which reads the volume on [`Load`]. `wallet` is the first owner's.
+/// Starts the actor, which reads the volume on [`Load`]. `wallet` is the founder's wallet.
 pub fn start(
     facts: &Facts,
     (record, wallet): (Record, Option<Address>),
@@ -96,7 +98,7 @@ impl StatementsActor {
         let link = Link::<Self>::default();
         self.statements.0.writer.get_or_init(|| Box::new(link.clone()));
         supervise_forever("statements", &link, book, move || {
-            // After a panic, the disk may have more than was published.
+            // After a panic the disk may hold statements that were never published, so load them again.
             if self.facts.node().volume_ready {
                 self.load();
             }
@@ -115,7 +117,8 @@ impl StatementsActor {
         self.header.authority().await.map_err(AcceptError::Authority)
     }
 
-    /// Stores what `decide` returns. A panic here is only an error, or a peer could exhaust the actor's restarts.
+    /// Stores the statements that `decide` returns. A panic becomes an error, since otherwise a peer could
+    /// exhaust the actor's restarts.
     async fn write<T: Send + 'static, S: IntoIterator<Item = Stored>>(
         self,
         decide: impl FnOnce(&Ledger) -> Result<(T, S), Refusal> + Send + 'static,
@@ -131,7 +134,8 @@ impl StatementsActor {
         written.await.unwrap_or(Err(AcceptError::Panicked))
     }
 
-    /// A panic is only an error: gateways poll this, and a damaged boot partition must not keep statements out.
+    /// Runs `work` on a blocking thread. A panic becomes an error: gateways poll this, and a damaged boot
+    /// partition must not stop the actor from accepting statements.
     fn finalizing<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Finalizer, &Facts) -> Result<T, FinalizeError> + Send + 'static,
@@ -168,7 +172,8 @@ impl Handler<Accept> for StatementsActor {
     fn handle(&mut self, Accept(statement): Accept, _: &mut Self::Context) -> Self::Result {
         in_turn(self, async move |this| {
             let authority = this.authority().await?;
-            // The header first: after a power cut between the two, the node obeys the new owner and asks again.
+            // Write a succession to the header before the ledger. After a power cut between the two, the node
+            // obeys the new owner and fetches the statement again.
             if statement.kind == orama_wallet::owner::KIND {
                 authority.verify(&statement)?;
                 this.header.keep_successions(statement.body.clone()).await?;

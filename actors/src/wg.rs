@@ -1,5 +1,5 @@
-//! WgActor: owns the node's WireGuard interface. Brings it up, sets and removes peers, reads its state. All backend
-//! calls block and run on a blocking thread. Decides nothing about who may be a peer.
+//! WgActor owns the node's WireGuard interface. It brings it up, sets and removes peers, and reads its state.
+//! Backend calls block, so they run on a blocking thread. The custody actor decides who may be a peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -28,7 +28,7 @@ pub const INTERFACE: &str = "orama0";
 pub struct WgActor {
     mesh: Arc<dyn Mesh>,
     console: Arc<dyn Console>,
-    /// The endpoints that hints have replaced.
+    /// The peers' endpoints before a [`Hint`] replaced them, which [`UndoHints`] restores.
     before_hints: BTreeMap<PublicKey, SocketAddr>,
     removed: BTreeSet<Ipv4Addr>,
 }
@@ -51,7 +51,7 @@ impl Actor for WgActor {
     type Context = Context<Self>;
 }
 
-/// Brings the interface up with exactly this configuration; also when it is up already.
+/// Brings the interface up with exactly this configuration, or reconfigures it if it is already up.
 #[derive(Message)]
 #[rtype(result = "Result<(), WgError>")]
 pub struct BringUp(pub WgConfig);
@@ -61,17 +61,18 @@ pub struct BringUp(pub WgConfig);
 #[rtype(result = "Result<(), WgError>")]
 pub struct SetPeer(pub PeerConfig);
 
-/// A peer that is not there is success.
+/// Removes a peer. It is not an error if the peer does not exist.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), WgError>")]
 pub struct RemovePeer(pub PublicKey);
 
-/// Gives unreachable peers other endpoints, without storing them or adding a peer. Answered with how many changed.
+/// Points unreachable peers at other endpoints, without storing those or adding any peer. The reply is the
+/// number of peers that changed.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<usize, WgError>")]
 pub struct Redirect(pub Vec<(PublicKey, SocketAddr)>);
 
-/// As [`Redirect`], on another node's word, which [`UndoHints`] takes back.
+/// Like [`Redirect`], for endpoints that another node reported. [`UndoHints`] reverts it.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<usize, WgError>")]
 pub(crate) struct Hint(pub Vec<(PublicKey, SocketAddr)>);
@@ -81,12 +82,12 @@ pub(crate) struct Hint(pub Vec<(PublicKey, SocketAddr)>);
 #[rtype(result = "Result<usize, WgError>")]
 pub(crate) struct UndoHints;
 
-/// The addresses of removed nodes that are peers only for a key share.
+/// Asks for the addresses of removed nodes that remain peers only because they hold a key share.
 #[derive(Debug, Message)]
 #[rtype(result = "BTreeSet<Ipv4Addr>")]
 pub(crate) struct GetRemoved;
 
-/// Replaces the limits on what single peers may reach.
+/// Replaces the packet filter's per-peer restrictions.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), WgError>")]
 struct Restrict(Vec<(Ipv4Addr, Reach)>);
@@ -216,8 +217,8 @@ impl Handler<GetWireguard> for WgActor {
     }
 }
 
-/// Serves the node's gateway, in lines of `orama_protocol::mesh_control`. Its peers are not stored until a peer list names
-/// them. In a self-hosted cluster each needs the owner's admission.
+/// Answers one `orama_protocol::mesh_control` request from the node's own gateway. Peers added this way are
+/// not stored until a peer list names them. In a self-hosted cluster each needs the owner's admission.
 pub async fn answer_line(
     mesh: Arc<dyn Mesh>,
     record: impl DoorSource,
@@ -231,7 +232,7 @@ pub async fn answer_line(
     line_of(&answer, LINE_LIMIT_BYTES)
 }
 
-/// The answer to any line of a caller that may not use the socket.
+/// Returns the error response for a caller that may not use the socket.
 pub fn refuse_line(why: &str) -> Zeroizing<Vec<u8>> {
     line_of(&MeshResponse::Error { error: why.into() }, LINE_LIMIT_BYTES)
 }

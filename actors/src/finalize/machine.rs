@@ -1,4 +1,4 @@
-//! Decides a node's soak period, and whether it obeys a step of finalizing. No function has an effect.
+//! Tracks a node's soak period, and decides whether it obeys a finalize command, without side effects.
 //!
 //! ```text
 //! on trial ──► soaking ── soak period, or the owner ──► due ── Disarm ──► disarmed ── Commit ──► finalized
@@ -14,26 +14,29 @@ use crate::ledger::messages::FinalizeError;
 pub(super) struct Progress {
     /// The release that `is_first` and `soaked_seconds` are about.
     pub version: String,
-    /// The node was enrolled with it, so no older release has seen its data.
+    /// Whether the node was enrolled with this release, so that no older release has seen its data.
     pub is_first: bool,
-    /// The node was enrolled on release 0.3 or later and has been updated since, so neither slot holds release 0.2.
+    /// Whether the node was enrolled on release 0.3 or later and has been updated since, so that neither slot
+    /// holds release 0.2.
     pub began_with_record: bool,
     pub soaked_seconds: u64,
     /// The latest release that was finalized here.
     pub finalized: Option<String>,
-    /// It stands in for a file that the next boot may be able to read, so only finalizing stores it.
+    /// Whether this value replaces a file that could not be read. The next boot may be able to read the file,
+    /// so only finalizing overwrites it.
     #[serde(skip)]
     pub is_unread: bool,
 }
 
 impl Progress {
-    /// For a node without a record. Releases that wrote none leave their boot entry behind, so it is not `is_alone`.
+    /// Returns the progress for a node without a record. `is_alone` means that no older release can boot,
+    /// which is false after an update from a release that wrote no record, since its boot entry remains.
     pub fn new(version: &str, is_alone: bool, begins_cluster: bool, enrolled_now: bool) -> Self {
         let finalized = (is_alone && begins_cluster).then(|| version.into());
         Self { version: version.into(), is_first: is_alone || enrolled_now, finalized, ..Self::default() }
     }
 
-    /// Another release begins its own soak period.
+    /// Returns the progress after booting `version`. A different release starts its own soak period.
     pub fn booted(self, version: &str) -> Self {
         if self.version == version {
             return self;
@@ -43,7 +46,7 @@ impl Progress {
     }
 }
 
-/// The step to carry out; `None` if it is done already.
+/// Returns the step to carry out, or `None` if it is already done.
 pub(super) fn obey(
     release: NodeRelease,
     command: &FinalizeCommand,

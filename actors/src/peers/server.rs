@@ -1,4 +1,4 @@
-//! The agent's server for other nodes. It needs no token, so it serves only what any member of the mesh may have.
+//! The agent's server for other nodes. It requires no token, so it serves only what any mesh member may see.
 //! The modules that own the data supply the handlers.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -11,12 +11,12 @@ use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::routes::{self, Port};
 use orama_protocol::update::RELEASE_PORT;
 
-/// Each may hold a piece of 1 MiB in memory, but pieces are paced.
+/// The most concurrent connections. Each may hold a 1 MiB piece in memory, but pieces are rate-limited.
 const CONNECTIONS: usize = 256;
-/// Of one node, which fetches four pieces at once and also polls.
+/// The most connections from one node, which fetches four pieces at once and also polls.
 const CONNECTIONS_EACH: usize = 6;
 
-/// `address` must be one of the WireGuard interface.
+/// Serves `handlers` on the peer port. `address` must belong to the WireGuard interface.
 pub(crate) fn serve(
     address: Ipv4Addr,
     handlers: impl Fn(&mut web::ServiceConfig) + Clone + Send + Sync + 'static,

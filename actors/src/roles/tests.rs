@@ -1,4 +1,4 @@
-//! Roles and entitlements with the shipped profiles, on a directory that stands in for the volume.
+//! Tests of roles and entitlements with the shipped profiles, and a directory in place of the volume.
 
 use std::sync::Arc;
 

@@ -1,5 +1,6 @@
-//! Takes services' credentials from the control plane to workers, which get the settings without their secrets.
-//! A reply opens only with the key in the worker's volume, and holds only the services that are assigned to it.
+//! Delivers services' credentials from the control plane to workers, which get the settings without their
+//! secrets. A reply can be decrypted only with the key in the worker's volume, and covers only the services
+//! that are assigned to that worker.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -48,7 +49,7 @@ pub(super) async fn answer(facts: web::Data<Facts>, request: web::Json<GrantRequ
 }
 
 async fn seal_for(facts: &Facts, request: &GrantRequest) -> Result<String, Box<dyn Error>> {
-    // A stolen disk yields the WireGuard key, so the worker must prove all that it proves for a grant.
+    // A stolen disk reveals the WireGuard key, so the worker must pass the same checks as for a grant.
     ask(facts, Issue(request.clone())).await?;
     let worker = Applicant::open(request, &*ask(facts, SharedKey(request.node_id.clone())).await?)?;
     let statement = facts.statements().statement(Document::KIND).filter(|it| it.secret.is_some());
@@ -90,7 +91,7 @@ pub(super) async fn follow(facts: Facts) {
 fn lacking(facts: &Facts) -> Option<String> {
     let own = facts.variables()?.node_id;
     let statement = facts.statements().statement(Document::KIND);
-    // A node that was just demoted is about to drop the statement's secret.
+    // A node that was just demoted may still have the statement's secret, but is about to drop it.
     let statement = statement.filter(|it| it.secret.is_none() || facts.is_worker(&own))?;
     let (document, fetched) =
         (Document::of(&statement).ok()?, facts.secrets().fetched_credentials(&statement));

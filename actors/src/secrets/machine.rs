@@ -1,4 +1,4 @@
-//! Decides what a node's keyring lacks, and when to ask again. No function has an effect outside its arguments.
+//! Decides what a node's keyring lacks, and when to ask again. The functions have no side effects.
 //!
 //! ```text
 //! epoch N ── rotation statement, grant ──► prepared ── commit, or a committed grant ──► epoch N+1
@@ -10,22 +10,22 @@ use std::time::Duration;
 use orama_config::grant::{Entitlement, Keyring};
 use orama_protocol::rotation::{NodeSecrets, Rotation};
 
-/// Pause between two rounds of requests to peers; it doubles up to the second.
+/// The first and the longest pause between rounds of requests to peers. The pause doubles each round.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(8));
-/// Failed rounds before the alarm: about a minute.
+/// How many rounds must fail in a row before the alarm is raised. They take about a minute.
 const FAILURES_BEFORE_ALARM: u32 = 10;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Need {
     Nothing,
-    /// Of what it names.
+    /// The node needs a grant. The text describes the missing secrets for the alarm.
     Grant(String),
     Commit,
-    /// Only a new statement helps.
+    /// The rotation to this epoch does not match the node's secret, so the owner must sign a new one.
     Rotation(u64),
 }
 
-/// `entitlement` is what the owner's statements give this node.
+/// Returns what the keyring lacks. `entitlement` is what the owner's statements allow this node to hold.
 pub(super) fn need(keyring: &Keyring, rotation: Option<&Rotation>, entitlement: Option<Entitlement>) -> Need {
     let held = &keyring.current;
     match rotation {
@@ -54,10 +54,10 @@ pub(super) fn status(keyring: &Keyring, rotation: Option<&Rotation>, problem: Op
     }
 }
 
-/// Whether nothing is left to wait for, or what keeps the node from its secrets.
+/// The result of a round: whether nothing is left to wait for, or why the node cannot get its secrets.
 pub(super) type Outcome = Result<bool, String>;
 
-/// The rounds in a row that left something to wait for, and those that failed.
+/// Counts the consecutive rounds that left something to wait for, and the consecutive rounds that failed.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Rounds {
     unsettled: u32,

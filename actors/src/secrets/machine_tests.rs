@@ -1,4 +1,4 @@
-//! What a keyring needs at each step of a rotation or a change of role, and the pace of asking.
+//! Tests of what a keyring needs at each step of a rotation or role change, and of the retry back-off.
 
 use orama_config::grant::{Credentials, fresh_secret, issuer};
 

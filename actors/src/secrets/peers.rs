@@ -1,5 +1,6 @@
-//! Grants between nodes. Nobody needs a token: a request opens only with the asking node's WireGuard key, a grant only
-//! with the key in its volume, and a wake-up merely makes a node ask. Both also prove which secrets their sender holds.
+//! The exchange of grants between nodes. No token is needed: a request is authenticated by the requester's
+//! WireGuard key, a grant decrypts only with the key in its volume, and a wake-up merely makes a node ask.
+//! Requests and grants also prove which secrets their sender holds.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::{describe, roles};
 
 const ALARM: &str = "secrets";
 const REQUEST_LIMIT_BYTES: usize = 4096;
-/// Control-plane nodes that are asked in one round.
+/// How many control-plane nodes are asked in one round.
 const ASKED_AT_ONCE: usize = 3;
 
 pub fn routes(config: &mut web::ServiceConfig) {
@@ -40,7 +41,7 @@ async fn answer(facts: web::Data<Facts>, request: web::Json<GrantRequest>) -> Ht
     }
 }
 
-/// The named node has new secrets, or wants proof of this node's.
+/// Handles a wake-up: the named node has new secrets, or wants proof of which secrets this node holds.
 async fn woken(facts: web::Data<Facts>, node_id: web::Path<String>) -> HttpResponse {
     let is_unlisted = roles::rotation(&facts)
         .zip(facts.variables())
@@ -56,7 +57,7 @@ async fn woken(facts: web::Data<Facts>, node_id: web::Path<String>) -> HttpRespo
     HttpResponse::NoContent().finish()
 }
 
-/// Asks for what the statements give this node, for as long as the actor lives.
+/// Keeps requesting the secrets that the owner's statements entitle this node to, while the actor lives.
 pub(super) async fn reconcile(facts: Facts, pause: Duration) {
     let (mut node, mut profiles, mut machines) =
         (facts.watch(), facts.watch_profiles(), facts.watch_machines());
@@ -101,7 +102,8 @@ async fn round(facts: &Facts, turns: &mut RoundRobin) -> Outcome {
     }
 }
 
-/// Has the nodes that the rotation does not list prove that they hold its secrets. Returns whether all have.
+/// Asks the nodes that the rotation does not list to prove that they hold its secrets. Returns whether all
+/// have.
 async fn seek_proofs(facts: &Facts) -> bool {
     let Some(rotation) = roles::rotation(facts) else { return true };
     let unproven = || nodes(facts).filter(|member| !roles::stays(facts, &rotation, &member.node_id));
@@ -122,7 +124,8 @@ async fn wake(facts: &Facts, member: Member) {
     let _ = peers::request(member.wg_ip, WAKE).of(&own.node_id).send::<()>().await;
 }
 
-/// Asks the next control-plane nodes. Returns whether a grant changed anything; an error if every request failed.
+/// Requests a grant from the next few control-plane nodes. Returns whether one changed the keyring, or an
+/// error if every request failed.
 async fn pull_any(facts: &Facts, turns: &mut RoundRobin) -> Result<bool, String> {
     let holders = Vec::from_iter(nodes(facts).filter(|member| !facts.is_worker(&member.node_id)));
     let asked = turns.next(&holders, ASKED_AT_ONCE);

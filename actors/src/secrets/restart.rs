@@ -1,4 +1,5 @@
-//! Restarts the services whose secrets have changed. Raft groups and their clients go first, as writes wait for them.
+//! Restarts the services whose secrets have changed. Raft groups and their clients restart first, because
+//! writes are blocked until they are back.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use crate::facts::Facts;
 use crate::services::{OrderError, RestartServiceBecause, ServicesActor};
 use crate::supervise::Link;
 
-/// How long the other services leave the processors to an election.
+/// The longest that the other restarts wait, so that they do not compete with a Raft election for the CPU.
 const HEAD_START: Duration = Duration::from_secs(15);
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
@@ -50,9 +51,10 @@ fn uses(facts: &Facts, service: &str, secret: impl Fn(&str) -> bool) -> bool {
     policy.is_some_and(|policy| policy.secrets().into_iter().any(secret))
 }
 
-/// A service that is not started yet, or was stopped, reads its secrets at its next start.
+/// Restarts a service if it runs. One that is waiting or stopped reads its secrets at its next start anyway.
 async fn restart(facts: &Facts, services: &Link<ServicesActor>, name: &str) {
-    // Only now, so that an actor that is rebuilt after a panic continues with the other services.
+    // Each service is removed from the set only when its turn comes, so that an actor restarted after a panic
+    // continues with the remaining ones.
     facts.secrets().0.outdated.send_if_modified(|services| services.remove(name));
     loop {
         let state = facts.services().get(name).map(|status| status.state);

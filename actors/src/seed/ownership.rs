@@ -1,4 +1,5 @@
-//! Whom this boot obeys: settled before any actor starts, and checked against the volume's record when that opens.
+//! Determines the node's owner and release signers for this boot. They are settled before any actor starts,
+//! and checked against the volume's record once the volume is unlocked.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const ALARM: &str = "owner-record";
 pub struct Ownership {
     partition: Arc<dyn BootPartition>,
     power: Arc<dyn Power>,
-    /// Of this release.
+    /// The root hash of the running release.
     root_hash: String,
     image: Trusted,
     running: Trusted,
@@ -40,7 +41,8 @@ impl Ownership {
         Self { partition, power, root_hash, running: image.clone(), image, import_failure: None }
     }
 
-    /// Puts owner, signers and gateway into `config`. A new node that has nobody waits for `claim`.
+    /// Sets the owner, signers and gateway in `config`. A new node with neither owner nor gateway waits for
+    /// `claim`.
     pub async fn settle<E>(
         &mut self,
         seeds: Seeds,
@@ -52,7 +54,7 @@ impl Ownership {
         let named = [&seeds.flashed, &seeds.user_data].map(Trusted::of_seed);
         let say = |text: &String| console.line(&format!("seed: {text}"));
         if self.image.owner.is_some() {
-            // The verified image leaves nothing open.
+            // The verified image names an owner, which no seed or record can override.
         } else if is_new() {
             for seed in [seeds.flashed, seeds.user_data] {
                 if self.running.owner.is_none() {
@@ -63,7 +65,7 @@ impl Ownership {
             if self.running.owner.is_none() && config.gateway.is_none() {
                 self.running.owner = Some(claim.await?);
             }
-            // An earlier enrollment of this disk may have left a record.
+            // Also overwrite a record that an earlier enrollment of this disk may have left.
             let is_needed = self.running != self.image || self.on_partition() != Ok(None);
             let record = Record::default().with(&self.root_hash, self.running.clone());
             if is_needed && let Err(why) = self.keep(&record) {
@@ -91,12 +93,13 @@ impl Ownership {
         Ok(())
     }
 
-    /// Whether statements may be accepted and services started. If not, the node is going down or the check is worth
-    /// repeating. Blocks.
+    /// Checks this boot's owner against the volume's record, and returns whether statements may be accepted
+    /// and services started. After `false`, either the node is shutting down or the check should be repeated.
+    /// This call blocks.
     pub fn verify(&self, volume_root: &Path, facts: &Facts) -> bool {
         let (may_run, outcome) = match FILE.read(volume_root) {
             Ok(stored) => self.compare(stored.flatten(), volume_root),
-            // Without the record, only what the verified image says is certain.
+            // Without the record, the node may run only if it trusts exactly what the verified image names.
             Err(error) => (self.running == self.image, Err(describe(&error))),
         };
         facts.report_alarm(
@@ -107,7 +110,8 @@ impl Ownership {
     }
 
     fn compare(&self, stored: Option<Record>, volume_root: &Path) -> (bool, Result<(), String>) {
-        // A record without an owner would be permanent. The next boot reads again, and costs the trial one try.
+        // The previous release's owner could not be read, and a record written without it would be permanent.
+        // Reboot to read it again, which costs the release's trial one boot attempt.
         if let (None, Some(why)) = (&stored, &self.import_failure) {
             self.power.reboot(why);
             return (false, Err(why.clone()));
@@ -116,7 +120,8 @@ impl Ownership {
         let trusted = recorded.unwrap_or_else(|| self.running.clone());
         let record = stored.clone().unwrap_or_default().with(&self.root_hash, trusted.clone());
         let kept = self.keep(&record);
-        // Trusting nobody is safe, and without a corrected boot partition a reboot would change nothing.
+        // If the boot partition cannot be corrected, a reboot would change nothing. The node may then still
+        // run, provided that it trusts only what the verified image names, which is safe.
         let may_run = trusted == self.running || kept.is_err() && self.running == self.image;
         let why = "the boot partition named another owner or other signers than the volume";
         match &kept {
@@ -142,13 +147,14 @@ impl Ownership {
             return Ok(());
         }
         let written = self.partition.write(&serde_json::to_vec(record).expect("plain data is JSON"));
-        // A reboot that relies on this write must not find the old record again.
+        // Read the record back, since a reboot that relies on this write must not find the old one.
         let checked =
             written.and_then(|()| is_kept().then_some(()).ok_or("it reads back differently".into()));
         checked.map_err(|why| format!("cannot record the owner on the boot partition: {why}"))
     }
 
-    /// A release that recorded nothing has its owner only in its own verified root.
+    /// Reads the owner from the previous release's verified root, the only source if that release wrote no
+    /// record.
     fn of_previous_release(&self) -> Result<Trusted, String> {
         let previous = self.partition.previous_config();
         let previous = previous.map_err(|why| format!("cannot read the previous release's owner: {why}"))?;

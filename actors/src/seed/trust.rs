@@ -1,6 +1,7 @@
-//! Whom a node obeys: its owner and its release signers. They are recorded before enrollment, so that no later seed changes
-//! them and no release that names nobody loses them. The record on the boot partition only serves to unlock; the one in the
-//! volume decides. Pure.
+//! The keys that a node trusts: its owner and its release signers. They are recorded before enrollment, so
+//! that no later seed can change them, and a release that names none does not lose them. The record on the
+//! boot partition is used only until unlock, and the one in the volume is authoritative. This module does no
+//! I/O.
 
 use orama_config::seed::Seed;
 use orama_config::{Config, Owner};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trusted {
     pub owner: Option<Address>,
-    /// `None`: the owner signs releases.
+    /// The release signers, or `None` if the owner signs releases.
     pub signers: Option<Trust>,
 }
 
@@ -25,7 +26,8 @@ impl Trusted {
         Self { owner: seed.owner.as_ref().map(|owner| owner.wallet), signers: seed.signers() }
     }
 
-    /// Fills in what `self` leaves open. Naming an owner leaves nothing open, as the owner is the default signer.
+    /// Fills the unset fields from `other`. If `self` names an owner, it is complete: the owner is the
+    /// default signer.
     pub fn or(self, other: Self) -> Self {
         match self.owner {
             Some(_) => self,
@@ -41,14 +43,15 @@ impl Trusted {
     }
 }
 
-/// By root hash, for the last two releases, latest first: a rollback also undoes what the newer release changed.
+/// The trusted keys of the last two releases, by root hash, latest first. A rollback therefore also undoes a
+/// change that the newer release made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     releases: Vec<(String, Trusted)>,
 }
 
 impl Record {
-    /// A release that has not run yet inherits from the latest.
+    /// Returns what this release trusts. A release that has not run yet inherits from the latest one.
     pub fn of(&self, root_hash: &str) -> Trusted {
         let own = self.releases.iter().find(|(hash, _)| hash == root_hash);
         own.or(self.releases.first()).map(|(_, trusted)| trusted.clone()).unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Decides what a statement changes in the ledger. Each function returns what to store; none has an effect.
+//! Decides how a statement changes the ledger. The functions return what to store, and have no side effects.
 
 use orama_config::statement::{Authority, Refusal, Taken};
 use orama_protocol::statement::{NodeStatements, OwnerStatement, StatementHead};
@@ -18,7 +18,8 @@ pub(super) fn accept(
         authority.admit(&ledger.held, &statement)?
     };
     let done = match taken {
-        // The lost file may have said that it was done, and the owner can repeat what was not.
+        // A statement that replaces a damaged file counts as done, since it may have been carried out
+        // already. If it was not, the owner can issue it again.
         Taken::New => Some(ledger.damaged.contains(&statement.kind)),
         Taken::Known => misses_secret(ledger, &statement.kind).then(|| ledger.done.contains(&statement.kind)),
     };

@@ -1,5 +1,6 @@
-//! Statements spread from node to node, so one that was off catches up without a gateway. Any member of the mesh may
-//! ask: only the owner's signature counts, and a statement's secret is encrypted with the cluster secret.
+//! Spreads statements from node to node, so that a node that was off catches up without a gateway. Any mesh
+//! member may ask for them: a statement needs the owner's signature to count, and its secret is encrypted
+//! with the cluster secret.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -19,12 +20,12 @@ use crate::describe;
 use crate::ledger::{Statements, store};
 use crate::peers::{self, RoundRobin};
 
-/// A JSON list. Blocks.
+/// Returns the stored statements as a JSON list, with their secrets encrypted. This call blocks.
 pub(crate) fn for_peers(volume_root: &Path) -> Option<Vec<u8>> {
     let stored = store::read_all(volume_root);
     let rotation =
         stored.get(Rotation::KIND).and_then(|it| body::<Rotation>(&it.as_ref().ok()?.statement).ok());
-    // Revoked and demoted nodes know the secret that a rotation replaces.
+    // Never encrypt with a secret that a rotation has replaced, since revoked and demoted nodes know it.
     let key = key(volume_root, rotation.map_or(0, |rotation| rotation.epoch));
     let sealed = |mut statement: OwnerStatement| {
         if let Some(secret) = statement.secret.take() {
@@ -38,7 +39,7 @@ pub(crate) fn for_peers(volume_root: &Path) -> Option<Vec<u8>> {
     serde_json::to_vec(&stored.filter_map(|stored| sealed(stored.statement)).collect::<Vec<_>>()).ok()
 }
 
-/// Asks another of the `nodes` after each pause, for as long as the agent lives.
+/// Asks one of `nodes` for its statements after each pause, in rotation, for as long as the agent runs.
 pub async fn ask_peers(statements: Statements, nodes: impl Fn() -> Vec<Ipv4Addr>, pause: Duration) {
     let mut turns = RoundRobin::new();
     loop {
@@ -54,7 +55,8 @@ pub async fn ask_peers(statements: Statements, nodes: impl Fn() -> Vec<Ipv4Addr>
 impl Statements {
     pub(super) async fn accept_from_peer(&self, offered: Vec<OwnerStatement>) {
         let (Ok(own), Some(volume_root)) = (self.report(false).await, self.open_volume()) else { return };
-        // Without an owner nothing is signed, and without a cluster id the owner's other clusters could not be told apart.
+        // Accept nothing from peers without an owner, since nothing is signed then, or without a cluster ID,
+        // since statements for the owner's other clusters would pass.
         if own.owner.is_none() || own.cluster.is_none() {
             return;
         }

@@ -1,4 +1,4 @@
-//! Statements on a directory that stands in for the volume; loading them again is a reboot.
+//! Tests of statements, with a directory in place of the volume. Loading them again simulates a reboot.
 
 use std::fs;
 

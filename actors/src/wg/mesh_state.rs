@@ -1,4 +1,5 @@
-//! The WireGuard part of an early state as the interface's configuration, checked again: the header is not believed.
+//! Converts between the WireGuard part of the early state and the interface's configuration. Every field is
+//! validated again, because the header is not trusted.
 
 use std::net::Ipv4Addr;
 
@@ -23,7 +24,8 @@ pub(crate) fn wg_config(state: &EarlyState) -> Result<WgConfig, String> {
     })
 }
 
-/// One per key: a machine may carry several nodes' addresses.
+/// Returns one configuration per public key. Peers with the same key are merged, since one machine may have
+/// the addresses of several nodes.
 pub(crate) fn peer_configs(peers: &[PeerState]) -> Result<Vec<PeerConfig>, String> {
     let mut configs: Vec<PeerConfig> = Vec::with_capacity(peers.len());
     for (index, peer) in peers.iter().enumerate() {
@@ -53,7 +55,7 @@ fn peer_config(index: usize, peer: &PeerState) -> Result<PeerConfig, String> {
     })
 }
 
-/// The same peers as the early state keeps them.
+/// Converts the configuration's peers into the form in which the early state stores them.
 pub(crate) fn peer_states(config: &WgConfig) -> Vec<PeerState> {
     let state = |peer: &PeerConfig| PeerState {
         public_key: peer.public_key.to_string(),

@@ -1,5 +1,6 @@
-//! Which peers are less than full members: removed nodes that stay in WireGuard for a key share, and the holders of
-//! node files. Derives that from the early state and hands it to the packet filter and the API.
+//! Finds the peers with restricted access: removed nodes that stay in WireGuard because they hold a key
+//! share, and operators with a node file. It derives them from the early state, and passes them to the packet
+//! filter and the API.
 
 use std::net::Ipv4Addr;
 
@@ -13,7 +14,7 @@ use crate::supervise::Link;
 
 const ALARM: &str = "mesh-filter";
 
-/// By mesh address; any other peer may reach everything.
+/// The restricted peers, by mesh address. Any other peer may reach everything.
 pub(crate) struct Limits(Vec<(Ipv4Addr, Reach)>);
 
 impl Limits {
@@ -25,7 +26,8 @@ impl Limits {
         Self(state.wireguard.peers.iter().filter_map(limit).collect())
     }
 
-    /// The API knows at once, the packet filter when the future ends. A failure also raises an alarm.
+    /// Applies the limits: to the API at once, and to the packet filter by the time the future completes. A
+    /// failure also raises an alarm.
     pub fn enforce(
         self,
         wg: &Link<WgActor>,
@@ -46,7 +48,8 @@ impl Limits {
 
 fn reach(state: &EarlyState, peer: &PeerState) -> Option<Reach> {
     let Some(node_id) = &peer.node_id else {
-        // A gateway's peer has no node id either, but it has an endpoint.
+        // This is an operator's peer if it has no endpoint. A gateway's peer has no node ID either, but has
+        // one.
         return peer.endpoint.is_none().then_some(Reach::AllButGuardian);
     };
     let is_dismissed = state
