@@ -1,5 +1,6 @@
-//! A service's log on disk: one file of at most 1 MiB and the one before it. Owns appending and rotation; `search` reads.
-//! Names come from the roster, never from a request.
+//! Appends to and rotates service logs; `search` reads them. A log consists of the current file, of at most 1
+//! MiB, and the previous one. Service names become file names, so they must come from the roster, never from
+//! a request.
 
 pub mod durable;
 pub mod output;
@@ -16,23 +17,24 @@ use self::durable::{GAP, Marker};
 use self::search::{Filter, Opened, Retained};
 use crate::supervise::lock;
 
-/// Size at which a log is rotated, bytes. Two of these per service are kept.
+/// The size in bytes at which a log is rotated. Two files of this size are kept per service.
 pub const ROTATE_BYTES: u64 = 1 << 20;
-/// Most that is read from a pipe at once, bytes: the kernel's own pipe buffer.
+/// The most bytes read from a pipe at once. It equals the kernel's pipe buffer.
 pub const READ_BYTES: usize = 64 * 1024;
-/// Most text that [`tail`] returns, and that is kept of a log from before the unlock, bytes.
+/// The most bytes that [`tail`] returns, and that are kept of a log written before the unlock.
 pub const TAIL_BYTES: usize = 96 * 1024;
 
-/// Before a time and a space, at the first line of each write; the lines behind it have the same time. One for each line would let a
-/// service that writes empty lines fill the disk 25 times as fast.
+/// The byte that introduces a timestamp. Only the first new line of each write is stamped, and the following
+/// lines share its time. Stamping every line would let a service that writes empty lines fill the disk 25
+/// times as fast.
 const STAMP: char = '\x1e';
-/// `2026-01-01T00:00:00.000Z `
+/// The length of a timestamp with its trailing space, such as `2026-01-01T00:00:00.000Z `.
 const TIME_BYTES: usize = 25;
 
-/// Hears all that is written, with the service's name. Must not block.
+/// A callback that receives the service's name and the bytes of every write. It must not block.
 pub type Tap = Box<dyn Fn(&str, &[u8]) + Send + Sync>;
 
-/// `<logs>/<service>.log`.
+/// Returns `<logs>/<service>.log`.
 pub fn log_path(logs: &Path, service: &str) -> PathBuf {
     logs.join(format!("{service}.log"))
 }
@@ -45,15 +47,16 @@ fn rotated(path: &Path) -> PathBuf {
     path.with_extension("log.1")
 }
 
-/// The folder of all logs. Whoever writes to a service's log at the same time shares one [`LogFile`], or each would
-/// rotate what the other has just made. A file that nobody holds is closed: an open one would keep the volume mounted.
+/// The folder of all logs. Concurrent writers to a service's log share one [`LogFile`], since otherwise each
+/// would rotate the file that the other has just created. A file is closed when its last writer drops it,
+/// because an open file would prevent unmounting the volume.
 #[derive(Clone)]
 pub struct Logs(Arc<Folder>);
 
 #[derive(Default)]
 struct Folder {
     path: PathBuf,
-    /// Where logs go while `path` is not there yet, and whether it is.
+    /// The folder to use until `path` is available, and a function that says whether `path` is available.
     early: Option<(PathBuf, Ready)>,
     open: Mutex<BTreeMap<String, Weak<Mutex<LogFile>>>>,
     tap: OnceLock<Tap>,
@@ -69,21 +72,22 @@ impl Logs {
         Self(Arc::new(Folder { path: path.to_owned(), ..Folder::default() }))
     }
 
-    /// Logs go to `early` until `ready` says that `path` is there; what was written until then follows them.
+    /// Writes logs to `early` until `ready` returns true, and then to `path`. The tail of each early log is
+    /// carried over.
     pub fn with_early(path: &Path, early: &Path, ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         let early = Some((early.to_owned(), Box::new(ready) as Ready));
         Self(Arc::new(Folder { path: path.to_owned(), early, ..Folder::default() }))
     }
 
-    /// Only the first one counts.
+    /// Installs the tap. Calls after the first have no effect.
     pub fn tap(&self, tap: Tap) {
         self.0.tap.get_or_init(|| tap);
     }
 
-    /// Appends what a service says now. Blocks.
+    /// Appends a service's output to its log, stamped with the current time. This function blocks.
     pub fn write(&self, service: &str, file: &Mutex<LogFile>, bytes: &[u8]) -> io::Result<()> {
         self.0.tap.get().inspect(|tap| tap(service, bytes));
-        // No service dates its own lines.
+        // Replace the stamp byte, so that a service cannot forge timestamps.
         let bytes = match bytes.contains(&(STAMP as u8)) {
             true => {
                 &bytes.iter().map(|byte| if *byte == STAMP as u8 { b'?' } else { *byte }).collect::<Vec<_>>()
@@ -110,7 +114,8 @@ impl Logs {
         Marker::set(&self.0.path)
     }
 
-    /// Does its work once, before the first line of this boot reaches the volume.
+    /// Marks a gap in every log if the last boot ended uncleanly. It runs once, before the first line of this
+    /// boot is written to the volume.
     fn mark_gaps(&self) {
         self.0.has_marked_gaps.get_or_init(|| {
             if !Marker::is_left_in(&self.0.path) {
@@ -132,12 +137,13 @@ impl Logs {
         }
     }
 
-    /// Whether a file that was opened is still where the log belongs.
+    /// Returns whether `file` is still the right file for the service. An early log is not, once the final
+    /// folder is available.
     pub fn is_current(&self, service: &str, file: &Mutex<LogFile>) -> bool {
         self.0.early.is_none() || lock(file).path == self.path_of(service)
     }
 
-    /// The service's log, open or opened now. Blocks.
+    /// Returns the service's log file, opening it unless another writer has it open. This function blocks.
     pub fn open(&self, service: &str) -> io::Result<Arc<Mutex<LogFile>>> {
         let mut open = lock(&self.0.open);
         let path = self.path_of(service);
@@ -154,7 +160,7 @@ impl Logs {
         Ok(file)
     }
 
-    /// What the early log has last goes into the one that takes its place.
+    /// Appends the tail of the service's early log to `file`, and deletes the early log.
     fn carry_over(&self, service: &str, file: &mut LogFile) -> io::Result<()> {
         let Some((early, _)) = &self.0.early else { return Ok(()) };
         let path = log_path(early, service);
@@ -178,30 +184,31 @@ impl Logs {
         Ok(())
     }
 
-    /// A line of the agent's in the service's log. Blocks.
+    /// Writes a line from the agent into the service's log. This function blocks.
     pub fn note(&self, service: &str, text: &str) -> io::Result<()> {
         let line = format!("[agent] {text}\n");
         self.write(service, &*self.open(service)?, line.as_bytes())
     }
 
-    /// The same on a thread that may block. A line that cannot be written is dropped, as the service's own output is.
+    /// Runs [`Self::note`] on the blocking thread pool. A line that cannot be written is dropped, as the
+    /// service's own output is.
     pub async fn note_soon(&self, service: &str, text: &'static str) {
         let (logs, service) = (self.clone(), service.to_owned());
         let _ = orama_runtime::blocking(move || logs.note(&service, text)).await;
     }
 }
 
-/// An open log; all writes go to its end.
+/// An open log file, in append mode.
 pub struct LogFile {
     path: PathBuf,
     file: File,
     size_bytes: u64,
-    /// The last line has no end yet.
+    /// Whether the last write ended in the middle of a line.
     in_line: bool,
 }
 
 impl LogFile {
-    /// Opens or makes the file. Its folder is made when it is missing.
+    /// Opens the file, creating it and its folder if they are missing.
     pub fn open(path: &Path) -> io::Result<Self> {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder)?;
@@ -224,13 +231,13 @@ impl LogFile {
     }
 }
 
-/// Everything that is kept of the log at `path`. A log that does not exist is empty. Blocks.
+/// Reads both files of the log at `path`. A log that does not exist is empty. This function blocks.
 pub fn retained(path: &Path) -> io::Result<Retained> {
     Opened::at(&rotated(path), path)?.read()
 }
 
-/// The last `lines` lines as plain text, at most [`TAIL_BYTES`] of them.
-/// `timestamps`: each line starts with the time it was written, if that is known.
+/// Returns the last `lines` lines as plain text, limited to [`TAIL_BYTES`]. With `timestamps`, each line
+/// starts with the time it was written, if that is known.
 pub fn tail(path: &Path, lines: usize, timestamps: bool) -> io::Result<String> {
     Ok(retained(path)?.tail(&Filter { lines, timestamps, ..Filter::default() }, TAIL_BYTES).0)
 }
@@ -246,7 +253,7 @@ fn last_bytes(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     file.take(limit as u64).read_to_end(&mut bytes)?;
     if size > limit as u64 {
-        // A first line that was cut in half is no line.
+        // Drop the first line, which the limit may have cut in half.
         let whole = bytes.iter().position(|byte| *byte == b'\n').map_or(0, |index| index + 1);
         bytes.drain(..whole);
     }

@@ -1,6 +1,6 @@
-//! System calls that profiles did not allow: from the watcher's thread into the ledger, into the logs once per kind,
-//! and out again as wire types with the profile's line and a ready patch. Facts, not an actor: what was refused
-//! stays known when actors are made anew.
+//! Records the system calls that the sandbox refused. The seccomp watcher's thread adds them to the ledger,
+//! each kind is logged once, and the API reads them with the responsible profile line and a suggested patch.
+//! This state is kept outside any actor, so that it survives actor restarts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -20,7 +20,7 @@ use ledger::{Kind, Ledger, News, Page};
 /// A process that was killed for a system call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Kill {
-    /// `socket(AF_NETLINK, SOCK_RAW, 0), refused by policies/x.toml:37`
+    /// The call and the rule, such as `socket(AF_NETLINK, SOCK_RAW, 0), refused by policies/x.toml:37`.
     pub text: String,
 }
 
@@ -36,8 +36,8 @@ struct Inner {
     tasks: orama_runtime::Tasks,
 }
 
-/// A line for the logs. There is one per kind and one when a page is full, so what waits in the queue is bounded by
-/// the ledger.
+/// A line waiting to be logged. One is queued per kind, and one when a service's list is full, so the
+/// ledger's limits also bound the queue.
 struct Line {
     service: String,
     text: String,
@@ -58,7 +58,8 @@ impl RefusalBook {
         Self(Arc::new(Inner { tasks, ..Inner::default() }))
     }
 
-    /// Names the profiles by which calls are explained, once, and starts the task that writes the log lines.
+    /// Registers the profiles that refusals are explained with, and starts the task that writes the log
+    /// lines. Calls after the first have no effect.
     pub fn open(&self, policies: &[Arc<Policy>], logs: Logs) {
         let (sender, news) = mpsc::unbounded_channel();
         if self.0.news.set(sender).is_ok() {
@@ -69,23 +70,25 @@ impl RefusalBook {
         }
     }
 
-    /// The service has another profile from now on.
+    /// Replaces the profile that this service's refusals are explained with.
     pub(crate) fn explain_by(&self, policy: Arc<Policy>) {
         lock(&self.0.policies).insert(policy.name.clone(), policy);
     }
 
-    /// Makes room in the service's list: drops the kinds that this profile has a rule for. The counters stay.
+    /// Makes room in the service's list by dropping the kinds that this profile no longer refuses. The
+    /// counters are kept.
     pub(crate) fn forget_allowed(&self, policy: &Policy) {
         let is_refused = |call: &Call| matches!(policy.seccomp.judge(call), Verdict::Refused { .. });
         lock(&self.0.ledger).retain(&policy.name, is_refused);
     }
 
-    /// The first call since [`RefusalBook::forget_kill`] that was not executed.
+    /// Describes the first call since [`RefusalBook::forget_kill`] that the sandbox did not execute.
     pub(crate) fn first_blocked(&self, service: &str) -> Option<String> {
         lock(&self.0.ledger).page(service)?.first_blocked().map(Call::describe)
     }
 
-    /// Called on the watcher's thread for every refused call, before the caller is answered or killed. Never waits.
+    /// Records a refused call. This runs on the watcher's thread before the calling process is answered or
+    /// killed, so it does no I/O.
     pub fn record(&self, service: &str, call: Call, action: Consequence) {
         let mut ledger = lock(&self.0.ledger);
         let news = ledger.record(service, call, action, orama_runtime::timestamp());
@@ -100,7 +103,7 @@ impl RefusalBook {
         drop(ledger);
         if let (Some(text), Some(sender)) = (text, self.0.news.get()) {
             let harmless = action == Consequence::Runs;
-            // Without the task nobody reads the logs either: the agent is ending.
+            // Sending fails only if the logging task is gone, which means that the agent is exiting.
             let _ = sender.send(Line { service: service.to_owned(), text, harmless });
         }
     }
@@ -117,12 +120,14 @@ impl RefusalBook {
         lock(&self.0.policies).get(service).cloned()
     }
 
-    /// Before a start: see [`RefusalBook::last_kill`].
+    /// Clears the last kill and the first blocked call. Call it before each start of the service, so that
+    /// [`RefusalBook::last_kill`] refers to the current run.
     pub fn forget_kill(&self, service: &str) {
         lock(&self.0.ledger).forget_kill(service);
     }
 
-    /// The last process of the service that was killed for a call since [`RefusalBook::forget_kill`].
+    /// Returns the last call for which a process of the service was killed, since
+    /// [`RefusalBook::forget_kill`].
     pub fn last_kill(&self, service: &str) -> Option<Kill> {
         let ledger = lock(&self.0.ledger);
         let call = ledger.page(service)?.last_kill()?;
@@ -137,7 +142,7 @@ impl RefusalBook {
         self.policy(service)?.seccomp.judge(call).line()
     }
 
-    /// All refused calls of a service.
+    /// Returns the total number of the service's refused calls.
     pub fn total(&self, service: &str) -> u64 {
         lock(&self.0.ledger).page(service).map_or(0, Page::total)
     }
@@ -154,11 +159,11 @@ impl RefusalBook {
         all.map(counter).collect()
     }
 
-    /// What the API answers, for one service or for all. Takes milliseconds when the lists are full.
+    /// Builds the API response, for one service or for all. It takes milliseconds when the lists are full.
     pub fn read(&self, service: Option<&str>) -> Refusals {
         let mut pages: Vec<(String, Vec<Kind>)> = Vec::new();
         let mut answer = Refusals::default();
-        // Copied, so that the watcher never waits for the patches.
+        // Copy the lists, so that the watcher does not wait for the lock while the patches are computed.
         for (name, page) in
             lock(&self.0.ledger).pages().filter(|(name, _)| service.is_none_or(|s| s == *name))
         {
@@ -199,7 +204,7 @@ impl RefusalBook {
     }
 }
 
-/// `ran`, `killed`, `errno EPERM`.
+/// Formats the consequence as `ran`, `killed`, or `errno` with the error's name, as in `errno EPERM`.
 fn action(action: Consequence) -> String {
     match action {
         Consequence::Errno(number) => {

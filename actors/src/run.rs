@@ -10,22 +10,22 @@ use tokio::io::unix::AsyncFd;
 use crate::logs::output::Output;
 use crate::ports::{Child, Exit, Usage};
 
-/// How long a killed child may take to become collectable before a new one is started all the same: after that
-/// the start fails on its own (port taken) and is backed off.
+/// How long to wait for a killed child to be reaped before starting a new one anyway. If the old process
+/// still holds its port, the new start fails and is retried with back-off.
 pub(crate) const COLLECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The polling interval for an exit, when its descriptor cannot be watched.
+/// The interval for polling a child's exit when its pidfd cannot be watched.
 const POLL_EVERY: Duration = Duration::from_millis(100);
 
-/// A running child with what must be known about it to adopt it.
+/// A running child, with the state that a restarted actor needs to adopt it.
 #[derive(Clone)]
 pub struct Run {
     pub child: Arc<dyn Child>,
-    /// It is this prepare step, not the service.
+    /// The index of the prepare step that this process runs, or `None` if it is the service itself.
     pub step: Option<usize>,
     pub since: Instant,
     pub ready: Arc<AtomicBool>,
     pub output: Arc<Output>,
-    /// The cgroup's counters at its start.
+    /// The baseline for the cgroup's counters. It is zero, since each run starts in a new cgroup.
     pub before: Usage,
 }
 
@@ -40,10 +40,11 @@ impl Run {
     }
 }
 
-/// Waits until the main process has ended, and collects it.
+/// Waits until the main process has exited, and reaps it.
 pub(crate) async fn wait_for_exit(child: &dyn Child) -> Exit {
-    // Deprecated because a type may change the descriptor behind the reactor's back; an `OwnedFd` that nobody else
-    // sees cannot, and the replacement is an unsafe function, which this crate forbids.
+    // `AsyncFd::new` is deprecated because an arbitrary type could swap its descriptor without the reactor
+    // knowing. A private `OwnedFd` cannot, and the replacement is an unsafe function, which this crate
+    // forbids.
     #[expect(deprecated)]
     let descriptor = match child.pidfd().as_fd().try_clone_to_owned().and_then(AsyncFd::new) {
         Ok(descriptor) => descriptor,

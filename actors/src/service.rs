@@ -1,6 +1,6 @@
-//! ServiceActor: one service from its first start to its last stop. Carries out what `service/machine.rs` decides:
-//! spawns through the launch thread, awaits the pidfd, probes, listens, signals, kills. Its child is a fact outside
-//! of it ([`Run`]) and survives it; a new generation of the actor adopts what still runs.
+//! ServiceActor: supervises one service by carrying out what `service/machine.rs` decides. It spawns the
+//! process through the launch thread, awaits its pidfd, probes it, reads its notify socket, and signals or
+//! kills it. The process is recorded outside the actor, as a [`Run`], so a restarted actor adopts it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -44,19 +44,20 @@ use launch::LaunchThread;
 use machine::{Action, Event, Phase, State};
 use reasons::Wall;
 
-/// Pause between two readiness probes of a start: short against the second that a service takes to start.
+/// The shortest pause between two readiness probes during a start. A service takes about a second to start.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
-/// Between two samples of a running service's resource use, for status. The kernel enforces the limits.
+/// The interval at which a running service's resource use is sampled for status. The kernel enforces the
+/// limits.
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 
-/// Whom the actor speaks to.
+/// The handles through which this actor notifies the services actor and publishes its status.
 #[derive(Clone)]
 pub struct Links {
     pub services: Outlet<ServiceChanged>,
     pub facts: Facts,
 }
 
-/// Another state of this service stands in the facts.
+/// Sent after the service has published a new state.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct ServiceChanged;
@@ -69,44 +70,45 @@ pub struct ServiceActor {
     started: Instant,
     state: State,
     run: Option<Run>,
-    /// The probes that are under way; both end with the phase.
+    /// The running readiness probe. It and the liveness probe are cancelled when the phase changes.
     readiness_probe: Option<SpawnHandle>,
     liveness_probe: Option<SpawnHandle>,
     last_restart: Option<LastRestart>,
-    /// When it last ended while running, since the start of this actor.
+    /// The times of recent crashes, measured from the start of this actor.
     crashes: Vec<Duration>,
-    /// Listens to what the child says of itself, when its policy has such a socket.
+    /// The future that reads the child's notify socket, if its profile has one.
     hearing: Option<SpawnHandle>,
     /// The last `STATUS=` of this run, or the result of a job's last run.
     message: String,
     /// The limits that the running service has hit.
     walls: Vec<Wall>,
-    /// The services in `after` that were seen unhealthy since this one was last launched.
+    /// The services in `after` that have been seen unhealthy since this one was last launched.
     missed: BTreeSet<String>,
-    /// Who asked for a stop and waits for it.
+    /// The callers of `Stop` that are waiting for the service to stop.
     waiters: Vec<oneshot::Sender<()>>,
 }
 
-/// Starts the service; when it runs already nothing happens.
+/// Starts the service, unless it is already running.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Start;
 
-/// Stops the service; answered when its main process has ended and its control group was killed.
+/// Stops the service. The reply comes once its main process has exited and its cgroup has been killed.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Stop {
     pub why: String,
 }
 
-/// Like [`Stop`], but also answered if the process outlives its kill, so that it holds up no other service.
+/// Like [`Stop`], but also replies after a timeout if the process survives SIGKILL, so that it cannot keep
+/// other services from being stopped.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct StopInTime {
     pub why: String,
 }
 
-/// Stops and starts again; answered when the order is taken, not when it is carried out.
+/// Stops the service and starts it again. The reply does not wait for the restart.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Restart {
@@ -159,7 +161,7 @@ impl ServiceActor {
 
     fn apply(&mut self, event: Event, context: &mut Context<Self>) {
         let before = self.state.phase;
-        // The order may have been on its way when the settings changed.
+        // The settings may have moved the service off this node while the request was queued.
         if matches!(event, Event::Start | Event::Restart(_)) && !self.links.facts.runs_here(&self.plan.name) {
             return;
         }
@@ -174,7 +176,7 @@ impl ServiceActor {
             }
             self.walls.clear();
         }
-        // It has stopped also when it was started anew meanwhile.
+        // Leaving `Stopping` completes a stop, even if the service was started again at once.
         let was_stopping = before == Phase::Stopping && self.state.phase != before;
         if was_stopping || matches!(self.state.phase, Phase::Stopped | Phase::Failed) {
             for waiter in self.waiters.drain(..) {
@@ -195,7 +197,8 @@ impl ServiceActor {
         }
     }
 
-    /// Between two runs: a process is probed and stopped as the profile that started it says.
+    /// Switches to the current profile, but only between two runs: a process is probed and stopped according
+    /// to the profile that it was started with.
     fn follow_profile(&mut self, event: &Event) {
         let is_between = match self.state.phase {
             Phase::Waiting | Phase::Backoff | Phase::Stopped | Phase::Failed => true,
@@ -224,7 +227,7 @@ impl ServiceActor {
             }
             Action::Signal => self.on_child("signal", |plan, child| {
                 child.signal(plan.stop_signal)?;
-                // A paused process would see its stop signal only after its grace.
+                // A paused process cannot handle the stop signal, so continue it before its grace runs out.
                 if watching::is_stopped(child.pid()) { child.signal(nix::libc::SIGCONT) } else { Ok(()) }
             }),
             Action::Reload => self.on_child("reload", |plan, child| {
@@ -271,13 +274,13 @@ impl ServiceActor {
             }
             facts.refusals().forget_kill(&plan.name);
             if step.is_none() {
-                // The log of a service that says nothing would end with the last words of the run before.
+                // Mark the start, or the log of a silent service would end with the previous run's output.
                 launch.logs().note_soon(&plan.name, "started").await;
             }
             let launched = launch.spawn(&plan.name, step).await?;
             let run = launched.map(|(child, output)| Run::new(child, step, output));
             if let Some(run) = &run {
-                // Before anything else can fail: from here on the child is known to every later generation.
+                // Publish the child before anything else can fail, so that a restarted actor adopts it.
                 facts.set_run(&plan.name, Some(run.clone()));
             }
             Ok(run)
@@ -287,7 +290,8 @@ impl ServiceActor {
                 Ok(Some(run)) => {
                     actor.watch(run, context);
                     actor.apply(Event::Spawned, context);
-                    // The phase is the same, but there is a process now.
+                    // The phase has not changed, so `apply` sent no notification, but the status now has a
+                    // pid.
                     let _ = actor.links.services.tell(ServiceChanged);
                 }
                 // The prepare step has nothing to do.
@@ -330,7 +334,7 @@ impl Actor for ServiceActor {
                     self.apply(Event::Unready(why.to_owned()), context);
                 }
             }
-            // A job that was between two runs has lost its timer.
+            // A job that was idle between two runs lost its timer with the previous actor, so start it again.
             None if previous.is_some_and(|it| it.healthy && it.pid.is_none()) => {
                 self.apply(Event::Start, context)
             }

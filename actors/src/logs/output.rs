@@ -1,5 +1,6 @@
-//! What a child writes: carried from its pipe into its log by a task of its own, so that a service keeps its log when
-//! its actor is made anew. Remembers the last line, which is what a person wants to read beside an exit code.
+//! Copies a child's output from its pipe into its log. This runs as a separate task, so that logging
+//! continues when the service's actor is restarted. The last line is remembered, to be shown beside the exit
+//! code.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,13 +13,13 @@ use tokio::sync::Notify;
 use super::{LogFile, Logs, READ_BYTES};
 use crate::supervise::lock;
 
-/// Most of a last line that is kept, characters.
+/// The most characters of the last line that are kept.
 const LAST_LINE_CHARS: usize = 200;
-/// How long the last words of a child that has ended may take through the pipe. Longer only when something it
-/// left behind holds the pipe open.
+/// How long to wait for the pipe to drain after a child has exited. Draining takes longer only if a leftover
+/// process holds the pipe open.
 const LAST_WORDS_WAIT: Duration = Duration::from_millis(200);
 
-/// The output of one child, as far as it matters outside of its log.
+/// The state of one child's output pipe: whether it is closed, and its last line.
 #[derive(Default)]
 pub struct Output {
     closed: AtomicBool,
@@ -27,12 +28,12 @@ pub struct Output {
 }
 
 impl Output {
-    /// Every writer has closed it.
+    /// Returns whether every writer has closed the pipe.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// The last line that is not blank; waits a moment for what is still in the pipe.
+    /// Returns the last line that is not blank, after waiting briefly for the pipe to drain.
     pub async fn last_words(&self) -> String {
         let ended = self.ended.notified();
         if !self.is_closed() {
@@ -54,15 +55,16 @@ impl Output {
     }
 }
 
-/// The last line of `bytes` with anything to read in it, cut to [`LAST_LINE_CHARS`], as plain text.
+/// Returns the last non-blank line of `bytes` as plain text, cut to [`LAST_LINE_CHARS`].
 fn last_line(bytes: &[u8]) -> String {
     let mut lines = bytes.rsplit(|byte| *byte == b'\n').map(|line| plain(&String::from_utf8_lossy(line)));
     let line = lines.find(|line| !line.trim().is_empty()).unwrap_or_default();
     line.trim().replace('\t', " ").chars().take(LAST_LINE_CHARS).collect()
 }
 
-/// Carries output into the log until every writer has closed it. When the log cannot be written, output is dropped:
-/// a service must not hang because a disk is full. The log says how much is missing once it can be written again.
+/// Copies output into the log until every writer has closed the pipe. When the log cannot be written, output
+/// is dropped, because a service must not hang on a full disk. Once the log is writable again, a line in it
+/// says how much is missing.
 pub(crate) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, output: Arc<Output>) {
     let mut log: Option<Arc<Mutex<LogFile>>> = None;
     let (mut told, mut lost_bytes) = (false, 0);
@@ -70,7 +72,7 @@ pub(crate) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, ou
         if reader.readable().await.is_err() {
             break;
         }
-        // Made only now: a service that is silent needs no buffer.
+        // The buffer is allocated only once there is data, so that a quiet service costs no memory.
         let mut buffer = Vec::with_capacity(READ_BYTES);
         match reader.try_read_buf(&mut buffer) {
             Ok(0) => break,

@@ -1,6 +1,6 @@
-//! Reads a log: filters everything that is retained, pages through the matches, and resumes at a cursor.
-//! A cursor is an offset plus a fingerprint of the bytes before it, so it survives rotation and restarts without any
-//! state on the node, and a position that is gone is recognised as a gap.
+//! Reads a log: filters everything that is retained, pages through the matches, and resumes at a cursor. A
+//! cursor is an offset plus a fingerprint of the bytes before it, so it survives rotation and restarts
+//! without any state on the node, and a position that is gone is recognised as a gap.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -17,7 +17,7 @@ use orama_protocol::logs::{LINE_LIMIT_BYTES, LogExcerpt, plain};
 
 use super::{ROTATE_BYTES, STAMP, TIME_BYTES};
 
-/// Most that is read of one file, bytes. The agent never writes a larger one.
+/// The most bytes read of one file. The agent never writes a larger one.
 const FILE_LIMIT_BYTES: u64 = 2 * ROTATE_BYTES;
 /// How many bytes before a cursor its fingerprint covers.
 const FINGERPRINT_BYTES: usize = 256;
@@ -29,7 +29,7 @@ const LINE_WAIT: Duration = Duration::from_secs(1);
 pub struct Cursor {
     offset: u64,
     fingerprint: u64,
-    /// When the line before it was written; 0 if unknown.
+    /// When the line before the cursor was written, or 0 if that is unknown.
     unix_millis: u64,
 }
 
@@ -55,7 +55,7 @@ impl FromStr for Cursor {
 /// Which lines are wanted, and how they are shown.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// How many of the last matches, when there is no cursor.
+    /// How many of the last matches to return when there is no cursor.
     pub lines: usize,
     pub grep: Option<String>,
     pub since: Option<Timestamp>,
@@ -69,14 +69,15 @@ pub struct Opened {
 }
 
 impl Opened {
-    /// A file that does not exist is empty.
+    /// Opens both files. A file that does not exist counts as empty.
     pub fn at(older: &Path, newer: &Path) -> io::Result<Self> {
         let open = |path| match File::open(path) {
             Ok(file) => file.metadata().map(|metadata| Some((file, metadata))),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
         };
-        // In this order a rotation in between yields one file twice, and never skips one.
+        // Open the newer file first. A rotation between the two calls then yields the same file twice, which
+        // the inode check detects, and never skips a file.
         let (newer, older) = (open(newer)?, open(older)?);
         let older_inode = older.as_ref().map(|(_, metadata)| metadata.ino());
         let newer = newer.filter(|(_, metadata)| Some(metadata.ino()) != older_inode);
@@ -115,13 +116,14 @@ pub struct Retained {
     dropped_bytes: u64,
     rotated: bool,
     being_written: bool,
-    /// Each line starts with its own time, as the agent's do.
+    /// Whether each line starts with its own timestamp, as in the agent's log.
     self_dated: bool,
 }
 
 #[derive(Clone, Copy)]
 struct Line<'a> {
-    /// As written, with the space after it; empty if unknown or part of `text`.
+    /// The timestamp as written, with its trailing space. It is empty if the time is unknown or part of
+    /// `text`.
     stamp: &'a str,
     time: Option<Timestamp>,
     text: &'a [u8],
@@ -129,19 +131,19 @@ struct Line<'a> {
 }
 
 impl Retained {
-    /// The agent's log while it is in memory only.
+    /// Wraps the agent's in-memory ring buffer, for use while that log has no files.
     pub fn ring(text: String, dropped_bytes: u64) -> Self {
         Self { dropped_bytes, rotated: dropped_bytes > 0, ..Self::default() }.followed_by(&text)
     }
 
-    /// The agent's log: these files, then the lines that have not been written to them yet.
+    /// Appends the lines of the agent's log that have not been written to its files yet.
     pub fn followed_by(mut self, unwritten: &str) -> Self {
         self.bytes.extend(unwritten.as_bytes());
         Self { self_dated: true, ..self }
     }
 
-    /// The matches after `cursor`, or the last `filter.lines` without one, as far as they fit `budget_bytes` of JSON.
-    /// Returns at least one line if there is any, so paging always advances.
+    /// Returns the matches after `cursor`, or the last `filter.lines` matches without one, as far as they fit
+    /// into `budget_bytes` of JSON. It returns at least one line if there is any, so paging always advances.
     pub fn page(&self, filter: &Filter, cursor: Option<Cursor>, budget_bytes: usize) -> (LogExcerpt, Cursor) {
         let oldest = self.oldest();
         let mut excerpt = LogExcerpt {
@@ -158,7 +160,8 @@ impl Retained {
         };
         let from = self.locate(cursor).unwrap_or_else(|| {
             excerpt.gap = true;
-            // The log may have been replaced by one with a longer history, as it is at unlock.
+            // The log may have been replaced by one with a longer history, as happens at unlock. Resume at
+            // the cursor's time, so that older lines are skipped.
             let seen =
                 i64::try_from(cursor.unix_millis).ok().filter(|millis| *millis > 0 && oldest.is_some());
             filter.since = filter.since.max(seen.and_then(|millis| Timestamp::from_millisecond(millis).ok()));
@@ -170,7 +173,8 @@ impl Retained {
         (excerpt, self.cursor_at(stopped.unwrap_or(until)))
     }
 
-    /// The last `filter.lines` matches as far as they fit `budget_bytes` of JSON, and whether all of them did.
+    /// Returns as many of the last `filter.lines` matches as fit into `budget_bytes` of JSON, and whether all
+    /// of them did.
     pub fn tail(&self, filter: &Filter, budget_bytes: usize) -> (String, bool) {
         let (last, _) = self.last_matches(filter);
         let (mut shown, mut used) = (Vec::new(), 0);
@@ -189,7 +193,7 @@ impl Retained {
         (shown.into_iter().rev().collect(), complete)
     }
 
-    /// The last `filter.lines` matches, and how many came before them.
+    /// Returns the last `filter.lines` matches, and the number of matches before them.
     fn last_matches<'a>(&'a self, filter: &'a Filter) -> (VecDeque<Line<'a>>, u64) {
         let (mut last, mut earlier) = (VecDeque::new(), 0);
         for line in self.matches(0, filter) {
@@ -216,7 +220,7 @@ impl Retained {
                 at += 1 + TIME_BYTES;
             }
             let rest = self.bytes.get(at..).filter(|rest| !rest.is_empty())?;
-            // A stamp inside a line: its writer was stopped before it finished the line.
+            // A stamp also ends a line. It appears mid-line if the writer was stopped before the newline.
             let length = (1..rest.len())
                 .find(|&length| rest[length - 1] == b'\n' || rest[length] == STAMP as u8)
                 .unwrap_or(rest.len());
@@ -248,7 +252,7 @@ impl Retained {
         self.lines(0).find_map(|line| line.time)
     }
 
-    /// The end of the log, without a last line that is still being written.
+    /// Returns the offset of the log's end, excluding a last line that is still being written.
     fn settled(&self) -> usize {
         match self.being_written {
             true => self.bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1),
@@ -257,7 +261,7 @@ impl Retained {
     }
 
     fn cursor_at(&self, at: usize) -> Cursor {
-        // Only bytes of one file count: the one before it is the first to be deleted.
+        // The fingerprint covers bytes of one file only, because the next rotation deletes the older file.
         let file_at = if at > self.newer_at { self.newer_at } else { 0 };
         let before = &self.bytes[file_at.max(at.saturating_sub(FINGERPRINT_BYTES))..at];
         let stamped = self.stamp_before(file_at, at).map(|(_, time)| time);
@@ -274,7 +278,8 @@ impl Retained {
 
     fn locate(&self, cursor: Cursor) -> Option<usize> {
         let offset = usize::try_from(cursor.offset.checked_sub(self.dropped_bytes)?).ok()?;
-        // The cursor of an empty log has no fingerprint, so nothing says how often the log has been rotated since.
+        // A cursor at offset 0 fingerprints no bytes, so it cannot show how often the log has been rotated
+        // since. Treat it as a gap.
         if offset == 0 && self.rotated {
             return None;
         }
@@ -285,7 +290,8 @@ impl Retained {
     }
 }
 
-/// Adds lines to the excerpt until the budget is used. Returns where it stopped if lines remain.
+/// Adds lines to the excerpt until the budget is used up. Returns the offset at which it stopped, if lines
+/// remain.
 fn fill<'a>(
     excerpt: &mut LogExcerpt,
     mut lines: impl Iterator<Item = Line<'a>>,
@@ -321,7 +327,7 @@ impl Line<'_> {
     }
 }
 
-/// The size of plain text inside a JSON string.
+/// Returns the size of plain text once it is escaped for a JSON string.
 pub fn json_bytes(text: &str) -> usize {
     text.len() + text.bytes().filter(|byte| b"\"\\\t\n".contains(byte)).count()
 }

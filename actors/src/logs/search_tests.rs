@@ -16,7 +16,7 @@ impl Service {
 
     fn write(&self, text: &str) {
         let file = self.logs.open("a").unwrap();
-        // As a pipe delivers it: in pieces that end anywhere.
+        // Write in chunks that end mid-line, as a pipe delivers them.
         text.as_bytes().chunks(50_001).for_each(|piece| self.logs.write("a", &file, piece).unwrap());
     }
 
@@ -24,7 +24,7 @@ impl Service {
         retained(&self.logs.path_of("a")).unwrap()
     }
 
-    /// Every page, as one excerpt.
+    /// Reads all pages, and joins them into one excerpt.
     fn read(&self, filter: &Filter, cursor: Option<Cursor>) -> (LogExcerpt, Cursor) {
         let log = self.log();
         let (mut all, mut cursor) = log.page(filter, cursor, BUDGET_BYTES);
@@ -40,7 +40,7 @@ impl Service {
     }
 }
 
-/// Lines of 500 bytes.
+/// Returns numbered lines of 500 bytes each.
 fn numbered(numbers: std::ops::Range<usize>) -> String {
     numbers.map(|number| format!("{number:06} {:x<492}\n", "")).collect()
 }

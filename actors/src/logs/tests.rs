@@ -36,7 +36,7 @@ fn two_files_of_a_mebibyte_are_the_most() {
         fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().metadata().unwrap().len()).collect();
     assert_eq!(sizes.len(), 2);
     assert!(sizes.iter().all(|size| *size <= ROTATE_BYTES), "{sizes:?}");
-    // Opened again it goes on counting where it was.
+    // A reopened log starts from the file's current size.
     let again = LogFile::open(&path).unwrap();
     assert_eq!(again.size_bytes, fs::metadata(&path).unwrap().len());
 }

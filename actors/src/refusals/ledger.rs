@@ -1,5 +1,5 @@
-//! The list of refused calls, pure: calls and times go in, kinds and counts come out. One kind is one call with one
-//! shape of arguments. Bounded in every direction, because what is refused is chosen by whom we do not trust.
+//! Counts refused system calls by kind, without I/O or a clock. A kind is one system call with one shape of
+//! arguments. Every collection is bounded, because an untrusted service decides which calls it makes.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -7,14 +7,15 @@ use jiff::Timestamp;
 use orama_policy::{Call, Consequence, Shape};
 use orama_protocol::refusals::REFUSAL_KINDS_MAX;
 
-/// Most kinds of one system call: a program that tries every `ioctl` shall not fill the list with them.
+/// The most kinds listed for one system call, so that a program that tries every `ioctl` cannot fill the
+/// list.
 pub const SHAPES_MAX: usize = 16;
-/// Most pairs of call and action that are counted apart, per service; twice what a whole profile has. The rest is
-/// counted as [`OTHER`].
+/// The most pairs of call and action that get their own counter, per service. This is twice the number of
+/// calls in a whole profile. Further calls are counted as [`OTHER`].
 pub const COUNTERS_MAX: usize = 128;
-/// Stands for all calls that have no counter of their own.
+/// The name under which calls without their own counter are counted.
 pub const OTHER: &str = "other";
-/// Most of a text argument that is kept, characters.
+/// The most characters kept of a string argument.
 const TEXT_CHARS: usize = 200;
 
 #[derive(Debug, Default)]
@@ -22,10 +23,10 @@ pub struct Ledger {
     services: BTreeMap<String, Page>,
 }
 
-/// What one service was refused.
+/// The refused calls of one service.
 #[derive(Debug, Default)]
 pub struct Page {
-    /// In the order in which they were first seen.
+    /// The kinds, in the order in which they were first seen.
     kinds: Vec<Kind>,
     by_shape: HashMap<Shape, usize>,
     shapes: HashMap<u32, usize>,
@@ -41,26 +42,26 @@ pub struct Kind {
     /// The first call of this kind.
     pub call: Call,
     pub count: u64,
-    /// What became of the last one.
+    /// What happened to the most recent call of this kind.
     pub action: Consequence,
     pub first_seen: Timestamp,
     pub last_seen: Timestamp,
 }
 
-/// Whether a call is news.
+/// What recording a call did to the list, which decides whether the call is logged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum News {
     NewKind,
     Known,
-    /// The list is full: the first call that did not fit.
+    /// The list is full, and this is the first call that did not fit.
     Full,
-    /// The list is full, and that was said.
+    /// The list is full, and an earlier call has already returned `Full`.
     Unlisted,
 }
 
 impl Ledger {
     pub fn record(&mut self, service: &str, call: Call, action: Consequence, now: Timestamp) -> News {
-        // By reference first: this runs for every refused call.
+        // Look up by reference first, to avoid allocating the key for every refused call.
         if !self.services.contains_key(service) {
             self.services.insert(service.to_owned(), Page::default());
         }
@@ -68,14 +69,15 @@ impl Ledger {
         page.record(call, action, now)
     }
 
-    /// Before a service is started: a kill that is on record afterwards is one of this run.
+    /// Clears the last kill and the first blocked call before a service starts, so that whatever is recorded
+    /// afterwards belongs to the new run.
     pub fn forget_kill(&mut self, service: &str) {
         if let Some(page) = self.services.get_mut(service) {
             (page.last_kill, page.first_blocked) = (None, None);
         }
     }
 
-    /// Keeps only these kinds in the service's list.
+    /// Keeps only the kinds for which `keep` is true in the service's list.
     pub fn retain(&mut self, service: &str, keep: impl Fn(&Call) -> bool) {
         let Some(page) = self.services.get_mut(service) else { return };
         let mut shapes: Vec<(Shape, usize)> = page.by_shape.drain().collect();
@@ -128,7 +130,7 @@ impl Page {
     fn add(&mut self, shape: Shape, call: &mut Call, action: Consequence, now: Timestamp) -> News {
         let shapes = self.shapes.entry(call.number).or_default();
         if self.kinds.len() >= REFUSAL_KINDS_MAX || *shapes >= SHAPES_MAX {
-            // Numbers that are not listed must not fill this map either.
+            // Undo the entry created above, so that unlisted system call numbers cannot grow this map.
             if *shapes == 0 {
                 self.shapes.remove(&call.number);
             }
@@ -156,22 +158,22 @@ impl Page {
         &self.kinds
     }
 
-    /// Calls by name and action.
+    /// Returns the number of calls for each system call name and action.
     pub fn counters(&self) -> impl Iterator<Item = (&str, &'static str, u64)> {
         self.counters.iter().map(|((name, action), count)| (name.as_str(), *action, *count))
     }
 
-    /// All calls, listed or not.
+    /// Returns the number of refused calls, listed or not.
     pub fn total(&self) -> u64 {
         self.total
     }
 
-    /// Calls whose kind did not fit.
+    /// Returns the number of calls whose kind did not fit into the list.
     pub fn unlisted(&self) -> u64 {
         self.unlisted
     }
 
-    /// The first call of this run that was not executed.
+    /// Returns the first call of this run that the sandbox did not execute.
     pub fn first_blocked(&self) -> Option<&Call> {
         self.first_blocked.as_ref()
     }
@@ -181,7 +183,7 @@ impl Page {
     }
 }
 
-/// `ran`, `killed` or `errno`.
+/// Returns `ran`, `killed` or `errno`.
 pub fn action_word(action: Consequence) -> &'static str {
     match action {
         Consequence::Runs => "ran",
@@ -190,8 +192,8 @@ pub fn action_word(action: Consequence) -> &'static str {
     }
 }
 
-/// Texts come from the service's memory: they go into logs and into TOML that a person pastes, so they are short and
-/// stay on their line.
+/// Truncates string arguments and replaces their control characters. They come from the service's memory, and
+/// end up in logs and in TOML that an operator pastes into a profile.
 fn clean(call: &mut Call) {
     for text in call.texts.iter_mut().flatten() {
         *text = text.chars().map(|c| if c.is_control() { '?' } else { c }).take(TEXT_CHARS).collect();

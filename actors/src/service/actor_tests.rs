@@ -26,7 +26,8 @@ use crate::supervise::{INTENSITY, lock, supervise};
 
 const SOON: Duration = Duration::from_secs(30);
 
-/// A process group. Its end shows as the end of a pipe whose other end is the child's standard input.
+/// A child in its own process group. A pipe stands in for the pidfd: the child holds the write end as its
+/// standard input, so the read end sees EOF when it exits.
 struct Group {
     child: Mutex<std::process::Child>,
     pid: Pid,
@@ -34,7 +35,7 @@ struct Group {
     walls: Arc<TestBox>,
 }
 
-/// What the children say of their box, as a test wants it.
+/// The sandbox state that the test children report: resource use, notify socket and missing kernel features.
 #[derive(Default)]
 struct TestBox {
     usage: Mutex<Usage>,
@@ -81,7 +82,7 @@ impl Drop for Group {
     }
 }
 
-/// Starts the program that a test gave to a service.
+/// A launcher that starts the program that the test has assigned to each service.
 struct Programs(BTreeMap<&'static str, Vec<&'static str>>, Arc<TestBox>);
 
 impl Launcher for Programs {
@@ -101,7 +102,7 @@ impl Launcher for Programs {
         stdout: OwnedFd,
         stderr: OwnedFd,
     ) -> Result<Option<Box<dyn Child>>, LaunchFailure> {
-        // `name/0` is the first step of `name`; one that is not there has nothing to do.
+        // The key `name/0` is the first prepare step of `name`. A missing key means that the step is skipped.
         let program = self.0.get(format!("{service}/{step}").as_str());
         program.map(|program| self.run(program, stdout, stderr)).transpose()
     }
@@ -124,7 +125,8 @@ impl Programs {
     }
 }
 
-/// A console that breaks once, when it has to print the given line: the only way to panic an actor from outside.
+/// A console that panics once, when it prints the given line. This is the only way for a test to make the
+/// actor panic.
 #[derive(Default)]
 struct Breaking {
     on: Mutex<Option<&'static str>>,
@@ -299,7 +301,7 @@ async fn services_start_in_order_and_stop_with_their_processes() {
     );
     assert!(!alive(pid));
 
-    // Told to start again, they come in the same order: that they were stopped is not their answer to it.
+    // A second `StartAll` keeps the order: `Stopped` from before must not count as a finished start.
     drop(ready);
     house.start().await;
     house.running("olric").await;
@@ -347,7 +349,7 @@ async fn a_service_survives_the_panic_of_its_actor() {
     assert_eq!(status.restarts, 0, "the service was not restarted");
     let lines = lock(&house.console.lines).clone();
     assert_eq!(lines, ["service olric running"; 2], "said by both generations");
-    // The new generation watches the child of the old one.
+    // The restarted actor must notice the exit of the child that it adopted.
     kill(Pid::from_raw(status.pid.unwrap().try_into().unwrap()), Signal::SIGKILL).unwrap();
     house.wait("olric", |after| after.state == ServiceState::Running && after.pid != status.pid).await;
     house.stop_all().await;
@@ -357,7 +359,7 @@ async fn a_service_survives_the_panic_of_its_actor() {
 async fn a_service_that_ignores_its_signal_is_killed_with_all_it_started() {
     let mut deaf = plan("gateway", &[]);
     deaf.stop_signal = Signal::SIGCONT as i32;
-    // `env` replaces nothing: sh keeps a child of its own in the group.
+    // The shell keeps a child of its own in the process group, and prints that child's pid.
     let house = house(vec![deaf], &[("gateway", &["/bin/sh", "-c", "/bin/sleep 61 & echo $!; wait"])]);
     house.start().await;
     house.running("gateway").await;
@@ -390,7 +392,8 @@ async fn a_paused_service_is_continued_so_that_it_can_use_its_grace() {
     assert_eq!(house.registry.facts.services()["olric"].reason, "the test is over", "it was not killed");
 }
 
-/// Or the stop would go on weeks later, when the service that it still waits for stops for another reason.
+/// Otherwise the pending `StopAll` would resume weeks later, when the service that it still waits for stops
+/// for another reason.
 #[actix::test]
 async fn a_start_ends_a_stop_of_all_that_goes_on() {
     let mut deaf = plan("rqlite", &["ipfs"]);

@@ -1,4 +1,5 @@
-//! What a service says of itself and what its box says of it: prepare steps, notify, reload, walls, refusals, logs.
+//! Tests of what a service and its sandbox report: prepare steps, the notify socket, reloads, resource
+//! limits, refusals and logs.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -89,7 +90,7 @@ async fn a_service_says_itself_when_it_is_ready() {
     service.send_to(b"READY=1\nSTATUS=joined", &path).unwrap();
     let status = house.running("olric").await;
     assert_eq!(status.message, "joined");
-    // A flood costs a few wake-ups a second; orders still come through.
+    // A flood of notifications must not keep the actor from handling a stop.
     for _ in 0..200 {
         let _ = service.send_to(b"STATUS=busy", &path);
     }
@@ -170,7 +171,7 @@ async fn a_refusal_is_told_once_counted_always_and_outlives_the_actor() {
     let answer = house.registry.facts.refusals().read(Some("olric"));
     assert_eq!((answer.refusals.len(), answer.refusals[0].count), (1, 5000));
     assert!(house.registry.facts.refusals().read(Some("gateway")).refusals.is_empty());
-    // The next run has nothing to do with it.
+    // The recorded kill must not be blamed for the exit of the next run.
     let pid = house.wait("olric", |status| status.state == ServiceState::Running).await.pid.unwrap();
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGSYS).unwrap();
     let status =

@@ -1,10 +1,10 @@
-//! The one service that runs before the volume is open.
+//! Tests of the guardian, the only service that runs before the volume is unlocked.
 
 use super::*;
 use crate::services::{EARLY_SERVICE, ReloadService, StartEarly};
 
 const SLEEP: &[&str] = &["/bin/sleep", "60"];
-/// Says something now and again, so that its log has something after the volume is open too.
+/// A program that keeps printing, so that its log also grows after the unlock.
 const TALKS: &[&str] = &["/bin/sh", "-c", "echo early; while sleep 0.05; do echo still here; done"];
 
 fn shut(programs: &[(&'static str, &[&'static str])]) -> House {
@@ -69,13 +69,15 @@ async fn it_can_be_ordered_about_and_is_stopped_with_the_others() {
 async fn an_image_without_it_starts_nothing_and_a_panic_starts_it_again() {
     let house = shut(&[("olric", SLEEP)]);
     house.registry.services.ask(StartEarly).await.unwrap();
-    // The service's own actor refuses the reload, after any start that was sent to it.
+    // The reload is queued behind any start sent to the service's actor, so its refusal proves that no start
+    // was sent.
     house.registry.facts.set_volume_ready(true);
     house.registry.facts.set_phase(BootPhase::StartingServices, "");
     let reload = house.registry.services.ask(ReloadService { name: "olric".into() }).await.unwrap();
     assert!(matches!(reload, Err(OrderError::NotReloaded { .. })), "{reload:?}");
     assert_eq!(house.registry.facts.services()["olric"].state, ServiceState::Waiting);
-    // Made anew while the node waits: nobody tells the new generation to start it.
+    // A services actor that restarts while the node is locked gets no `StartEarly`, and must start the
+    // guardian by itself.
     let house = house_in(
         BootPhase::WaitingForPeers,
         false,

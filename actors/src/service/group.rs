@@ -8,9 +8,9 @@ use std::time::Duration;
 use orama_protocol::node_id;
 use serde_json::{Value, json};
 
-/// For one reply.
+/// The timeout for one request to a service.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
-/// Each of 250 nodes takes about 200 bytes.
+/// The size limit of a member list. Each of up to 250 nodes takes about 200 bytes.
 const ANSWER_LIMIT_BYTES: usize = 256 * 1024;
 
 /// The members of a service's group, by node id.
@@ -25,7 +25,7 @@ pub(crate) enum ListError {
     Failed(String),
 }
 
-/// Authenticates as the user `agent`, with the service's password.
+/// Returns an HTTP client that authenticates as the user `agent`, with the service's password.
 pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> awc::Client {
     let held = crate::keyring::credentials(volume_root)
         .inspect_err(|error| tracing::error!("{}", crate::describe(error)));
@@ -35,7 +35,7 @@ pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> a
 
 pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, ListError> {
     let failed = |error: &dyn std::fmt::Display| ListError::Failed(format!("{url}: {error}"));
-    // The client's own limit ends with the headers.
+    // The client's timeout covers only the response headers, so the body needs its own.
     let mut answer = client.get(url).send().await.map_err(|error| failed(&error))?.timeout(PATIENCE);
     if answer.status() == 401 {
         return Err(ListError::Unauthorized(url.to_owned()));
@@ -51,7 +51,7 @@ pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, Li
     Ok(counted)
 }
 
-/// Collects every string and key that is a node id.
+/// Collects every JSON string and key that is a node id, wherever it appears.
 fn note_nodes(json: &Value, counted: &mut Counted) {
     let mut note = |text: &str| {
         let address = text.strip_prefix("node-").and_then(|address| address.parse().ok());

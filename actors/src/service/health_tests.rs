@@ -1,4 +1,5 @@
-//! Health of running services, with the real timers: readiness, pauses, quotas, and the reports of restarts.
+//! Tests the health of running services with the real timers: readiness, paused processes, quotas, and the
+//! reporting of restarts.
 
 use std::sync::atomic::AtomicBool;
 
@@ -8,7 +9,7 @@ use super::*;
 
 const SLEEP: &[&str] = &["/bin/sleep", "120"];
 
-/// Answers probes as rqlite does, with or without a leader.
+/// Starts a server that answers probes as rqlite does. The returned flag sets whether it has a leader.
 fn database(has_leader: bool) -> (ProbePlan, Arc<AtomicBool>) {
     let leader = Arc::new(AtomicBool::new(has_leader));
     let shared = Arc::clone(&leader);
@@ -56,7 +57,7 @@ async fn a_database_that_loses_its_leader_is_unhealthy_within_30_s_and_is_not_re
 #[actix::test]
 async fn a_start_that_waits_for_quorum_is_not_repeated_and_holds_up_no_other_service() {
     let (probe, leader) = database(false);
-    // It fails at once and often, and does not count before the service has started.
+    // This liveness probe fails every 10 ms, which must not cause a restart while the service is starting.
     let (interval, timeout) = (Duration::from_millis(10), Duration::from_secs(1));
     let liveness = Some(LivenessPlan { probe: probe.clone(), interval, timeout, failures: 1 });
     let readiness = ReadinessPlan::Wait(probe, Duration::from_millis(200));

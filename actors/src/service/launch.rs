@@ -1,5 +1,6 @@
-//! The one thread that makes children. A child with a parent-death signal dies with the thread that made it, so this
-//! thread lives as long as the agent. Where the children's output goes is `logs/output.rs`'s matter.
+//! The single thread that spawns service processes. The parent-death signal kills a child when the thread
+//! that spawned it exits, so this thread lives as long as the agent. `logs/output.rs` handles the children's
+//! output.
 
 use std::os::fd::OwnedFd;
 use std::panic::AssertUnwindSafe;
@@ -17,16 +18,17 @@ use crate::logs::Logs;
 use crate::logs::output::{Output, pump};
 use crate::ports::{Child, LaunchFailure, Launcher};
 
-/// Orders that may wait: every service has at most one spawn under way, and an image has a dozen services.
+/// The capacity of the request queue. Each service has at most one spawn pending, and an image has about a
+/// dozen services.
 const QUEUE: usize = 64;
-/// How soon changed quotas and a damaged file system are noticed.
+/// The interval at which changed quotas are applied and the file system is checked for damage.
 const TEND_EVERY: Duration = Duration::from_secs(5);
 
 type Launched = Result<Option<Box<dyn Child>>, LaunchFailure>;
 
 struct Order {
     service: String,
-    /// A prepare step; none: the service itself.
+    /// The index of the prepare step to run, or `None` for the service itself.
     step: Option<usize>,
     stdout: OwnedFd,
     stderr: OwnedFd,
@@ -43,7 +45,7 @@ impl Order {
         let result = std::panic::catch_unwind(launch)
             .unwrap_or_else(|_| Err(LaunchFailure("the launcher panicked".into())));
         if let Err(Ok(Some(orphan))) = answer.send(result) {
-            // A child that nobody watches must not run.
+            // The requester is gone, so no actor would supervise this child.
             let _ = orphan.kill_all();
         }
     }
@@ -58,12 +60,12 @@ pub struct LaunchThread {
 }
 
 impl LaunchThread {
-    /// Starts the thread; it ends when the last handle is dropped. `logs` is where service logs go.
+    /// Starts the thread, which exits when the last handle is dropped. `logs` is the folder for service logs.
     pub fn start(launcher: Arc<dyn Launcher>, logs: &Path) -> std::io::Result<Self> {
         Self::start_with(launcher, Logs::at(logs))
     }
 
-    /// With logs that move.
+    /// Like [`Self::start`], but takes a [`Logs`], which can move to the volume after the unlock.
     pub fn start_with(launcher: Arc<dyn Launcher>, logs: Logs) -> std::io::Result<Self> {
         let (orders, waiting) = mpsc::sync_channel::<Order>(QUEUE);
         let task = Task::new("launch", Policy::UNTIL_DONE);
@@ -88,13 +90,13 @@ impl LaunchThread {
         self.task.clone()
     }
 
-    /// Where service logs go.
+    /// Returns the service logs.
     pub fn logs(&self) -> &Logs {
         &self.logs
     }
 
-    /// Starts the service, or one of its prepare steps, with its output going to its log. `None`: the step has
-    /// nothing to do.
+    /// Starts the service, or one of its prepare steps, with its output going to its log. Returns `None` if
+    /// the step has nothing to do.
     pub async fn spawn(
         &self,
         service: &str,
@@ -117,7 +119,7 @@ impl LaunchThread {
 }
 
 fn pipe_pair() -> std::io::Result<(pipe::Receiver, OwnedFd)> {
-    // Only our end is made non-blocking (by tokio): a service's own stdout must behave like any other.
+    // Only the read end is made non-blocking, by tokio. Services expect a blocking stdout.
     let (reader, writer) = nix::unistd::pipe2(OFlag::O_CLOEXEC)?;
     Ok((pipe::Receiver::from_owned_fd(reader)?, writer))
 }

@@ -1,5 +1,5 @@
-//! The life cycle of all services together, over generated dependency graphs, failures and stops. The actors are
-//! real, and the processes are stand-ins that end when a test says so.
+//! Tests the life cycle of all services together, over generated dependency graphs, failures and stops. The
+//! actors are real, and the processes are fakes that exit when the test says so.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -14,19 +14,19 @@ const HOUR: Duration = Duration::from_secs(3600);
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Stops {
     AtOnce,
-    /// It flushes until the test ends it, which its grace allows.
+    /// It keeps running until the test ends it, which its long grace period allows.
     Slowly,
     WhenKilled,
-    /// It survives the kill, as in an uninterruptible disk write.
+    /// It survives SIGKILL, as a process in an uninterruptible disk write does.
     Never,
 }
 
 #[derive(Clone, Debug)]
 struct Spec {
-    /// The indexes of earlier services. This one exits at its start unless they all run.
+    /// The indexes of the earlier services that this one depends on. It fails to start unless they all run.
     after: Vec<usize>,
     stops: Stops,
-    /// It exits at its start until the test repairs it.
+    /// Whether the service fails to start until the test repairs it.
     is_broken: bool,
 }
 
@@ -83,7 +83,7 @@ impl Child for Arc<Process> {
     }
 }
 
-/// Services are named by their index, after `job-` for one that has a profile.
+/// A launcher of fake processes. A service's name is its index, prefixed with `job-` if it has a profile.
 struct Graph {
     specs: Mutex<Vec<Spec>>,
     latest: Mutex<BTreeMap<usize, Arc<Process>>>,
@@ -136,7 +136,7 @@ async fn reaches(house: &House, index: usize, states: &[ServiceState]) {
     house.wait(&index.to_string(), |status| states.contains(&status.state)).await;
 }
 
-/// Whether a slow service needs this one, directly or through others.
+/// Returns whether a service that stops slowly depends on this one, directly or indirectly.
 fn is_held_up(specs: &[Spec], index: usize) -> bool {
     let mut dependents = specs.iter().enumerate().filter(|(_, spec)| spec.after.contains(&index));
     dependents.any(|(other, spec)| spec.stops == Stops::Slowly || is_held_up(specs, other))

@@ -1,6 +1,6 @@
-//! One service's life as a pure function `step(state, event, now)`. Owns prepare steps, readiness, back-off and
-//! restart intensity; reads no clock (time is a `Duration` since the agent's start), draws no random number (the caller
-//! passes the jitter in), starts nothing.
+//! The life cycle of one service, as a pure function `step(state, event, now)`. It covers prepare steps,
+//! readiness, back-off and the restart limit. It starts no process, reads no clock (time is a `Duration` that
+//! the caller measures), and draws no random number (the caller passes the jitter).
 
 use std::time::Duration;
 
@@ -9,26 +9,28 @@ use orama_protocol::agent::ServiceState;
 mod job;
 mod transitions;
 
-/// Why back-off times are jittered: services that died together shall not all come back in one instant.
-/// A quarter either way keeps the order of magnitude that the policy asked for.
+/// The jitter on back-off times, so that services that died together do not all restart at once. A quarter
+/// either way keeps the pause close to what the profile asks for.
 pub const JITTER_PERCENT: u32 = 25;
 
 /// The part of a policy that this machine needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// How long each prepare step may take, in their order.
+    /// The timeout of each prepare step, in order.
     pub steps: Vec<Duration>,
-    /// None: ready as soon as it runs.
+    /// The start timeout, after which a service that is not ready is restarted. `None` means no timeout.
     pub ready_within: Option<Duration>,
     pub backoff_initial: Duration,
     pub backoff_maximum: Duration,
-    /// More restarts than this within `window` are `Failed`.
+    /// The most restarts allowed within `window`. One more failure makes the service `Failed`.
     pub intensity: u32,
     pub window: Duration,
-    /// From the stop signal to the kill of the whole control group.
+    /// The time from the stop signal until the whole cgroup is killed.
     pub stop_grace: Duration,
 }
 
+/// The phases of a service.
+///
 /// ```text
 ///           go             last step done           ready
 ///  Waiting ────► Preparing ──────────────► Starting ──────► Running ◄── adopted (facts)
@@ -40,17 +42,19 @@ pub struct Rules {
 ///                 ▼                       stop (from anywhere)
 ///                Failed                Stopping ──exited──► Stopped
 /// ```
-/// A service without prepare steps goes from `Waiting` and `Backoff` to `Starting` at once.
-/// A service that may take any time to become ready is `Running` once it is overdue. `Running` says nothing about
-/// serving: [`State::unready`] does, and never causes a restart.
-/// A `Failed` service gets one more try in each window, and its actor starts it when a dependency returns.
-/// Only a command ends `Stopped`. A `restart` is a stop that starts again.
+///
+/// A service without prepare steps goes from `Waiting` and `Backoff` straight to `Starting`. If the profile
+/// says to wait for readiness indefinitely, the service becomes `Running` when its start timeout expires.
+/// `Running` does not imply ready: [`State::unready`] tracks that, and never causes a restart.
+///
+/// A `Failed` service gets one more try in each window, and its actor also starts it when a dependency
+/// recovers. Only a command ends `Stopped`. A restart is a stop followed by a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     Waiting,
-    /// A prepare step runs, or is being started.
+    /// A prepare step is running or being spawned.
     Preparing,
-    /// Executed, not ready yet.
+    /// The service is being spawned, or is not ready yet.
     Starting,
     Running,
     Backoff,
@@ -60,7 +64,7 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// As status tells it.
+    /// Returns the state that status reports for this phase.
     pub fn state(self) -> ServiceState {
         match self {
             Self::Waiting => ServiceState::Waiting,
@@ -78,27 +82,28 @@ impl Phase {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
     pub phase: Phase,
-    /// Why it is not running, or how it last ended.
+    /// Why the service is not running, or how it last exited.
     pub reason: String,
-    /// Restarts since the agent started, for status.
+    /// The number of restarts since the agent started, for status.
     pub restarts: u32,
-    /// What caused the last of them.
+    /// The cause of the last restart.
     pub restart_cause: String,
-    /// Why it runs and does not serve.
+    /// Why the service is not ready although it is `Running`.
     pub unready: Option<String>,
-    /// This run has been ready at some time.
+    /// Whether this run has been ready at least once.
     was_ready: bool,
-    /// The prepare step that is under way, from 0.
+    /// The zero-based index of the current prepare step.
     step: usize,
-    /// Moments of the restarts that still count.
+    /// The times of the restarts that still count towards [`Rules::intensity`].
     recent: Vec<Duration>,
-    /// Consecutive failures: the exponent of the back-off.
+    /// The number of consecutive failures, which is the exponent of the back-off.
     failures: u32,
-    /// The service was given up and is being tried again. One failure gives it up again, until it has run steadily.
+    /// Whether the service was `Failed` and is being tried again. Until it has run steadily, a single failure
+    /// makes it `Failed` again.
     pub(super) is_retrying: bool,
-    /// Start again once stopped.
+    /// Whether to start the service again once it has stopped.
     again: bool,
-    /// The one timer that counts: an older one that still fires is late.
+    /// The number of the current timer. Incrementing it cancels the timer, since other numbers are ignored.
     timer: u64,
     running_since: Option<Duration>,
     /// The profile's `[job]`, which the actor sets between two runs.
@@ -130,21 +135,21 @@ impl Default for State {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Its turn has come, or an operator says start.
+    /// The service is next in the start order, or an operator has started it.
     Start,
     /// A child from before this actor's restart still runs.
     Adopted {
         ready: bool,
-        /// It is the child of this prepare step, not the service.
+        /// The prepare step that the child runs, or `None` if it is the service itself.
         step: Option<usize>,
     },
-    /// The child runs: that of the prepare step, or the service.
+    /// The process of the prepare step or of the service has been spawned.
     Spawned,
-    /// The prepare step ended well, or there was nothing to do.
+    /// The prepare step succeeded or had nothing to do, or a job's run succeeded.
     StepDone,
     SpawnFailed(String),
     Ready,
-    /// It is not ready after its start timeout, and its profile says to wait.
+    /// The service is not ready after its start timeout, and its profile says to keep waiting.
     Overdue(String),
     /// The readiness probe has been failing.
     Unready(String),
@@ -154,37 +159,38 @@ pub enum Event {
     Exited(String),
     Stop(String),
     Restart(String),
-    /// Read your configuration again.
+    /// The service should reload its configuration.
     Reload,
-    /// The timer that an action set, by its number.
+    /// The timer with this number, from [`Action::SetTimer`], has fired.
     Timer(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Start this prepare step, from 0.
+    /// Starts the prepare step with this zero-based index.
     Prepare(usize),
     Spawn,
-    /// Probe until ready, or say ready at once when the policy has no readiness probe.
+    /// Probes until the service is ready, or reports it ready at once if its profile has no readiness check.
     AwaitReady,
     SetTimer {
         number: u64,
         after: Duration,
     },
-    /// The policy's stop signal.
+    /// Sends the profile's stop signal.
     Signal,
-    /// The policy's reload signal.
+    /// Sends the profile's reload signal.
     Reload,
     KillAll,
-    /// This run is ready for the first time.
+    /// Announces that this run has become ready for the first time.
     Announce,
-    /// Keep probing readiness and liveness, where the policy has such probes.
+    /// Keeps probing readiness and liveness, if the profile has such probes.
     Watch,
-    /// Console and alarm: given up.
+    /// Raises the alarm that the service has been given up, with this reason.
     Report(String),
 }
 
-/// `jitter` is any number; only its remainder is used.
+/// Returns the next state and the actions to carry out. `jitter` is any random number; only its remainder is
+/// used.
 pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u32) -> (State, Vec<Action>) {
     let mut next = state.clone();
     let of_job = next.step_job(rules, &event, now, jitter);
@@ -204,7 +210,7 @@ fn step_daemon(rules: &Rules, next: &mut State, event: Event, now: Duration, jit
             Phase::Preparing => next.await_step(rules),
             Phase::Starting => next.await_ready(rules),
             Phase::Stopping => vec![Action::Signal],
-            // Its order was taken back while it was being made.
+            // The start was cancelled while the process was being spawned.
             Phase::Waiting | Phase::Running | Phase::Backoff | Phase::Stopped | Phase::Failed => {
                 vec![Action::KillAll]
             }

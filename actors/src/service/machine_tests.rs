@@ -12,7 +12,7 @@ const RULES: Rules = Rules {
     stop_grace: Duration::from_secs(5),
 };
 
-/// No jitter: 100 percent.
+/// The jitter value that leaves a pause unchanged.
 const EVEN: u32 = JITTER_PERCENT;
 
 struct Service {
@@ -26,7 +26,7 @@ impl Service {
         Self { rules: RULES, state: State::default(), now: Duration::ZERO }
     }
 
-    /// With two prepare steps of at most 10 and 20 s.
+    /// Returns a service with two prepare steps, whose timeouts are 10 and 20 s.
     fn with_steps() -> Self {
         let mut service = Self::new();
         service.rules.steps = [10, 20].map(Duration::from_secs).into();
@@ -180,7 +180,7 @@ fn prepare_steps_run_one_after_the_other_before_the_service() {
     assert_eq!(Service::timer(&service.on(Event::Spawned)).1, Duration::from_secs(10));
     assert_eq!(service.on(Event::StepDone), [Action::Prepare(1)]);
     assert!(service.on(Event::Start).is_empty(), "it is on its way");
-    // There was nothing to do: no child, no timer.
+    // The second step has nothing to do, so it ends without `Spawned` and without a timer.
     assert_eq!(service.on(Event::StepDone), [Action::Spawn]);
     assert_eq!(service.state.phase, Phase::Starting);
     service.on(Event::Spawned);

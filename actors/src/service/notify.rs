@@ -1,5 +1,5 @@
-//! What a service says of itself in the way of sd_notify(3): datagrams of `NAME=value` lines on a socket that only it
-//! can see. Owns receiving and reading them; what they mean for the service's phase is the machine's.
+//! Receives a service's sd_notify(3) messages: datagrams of `NAME=value` lines, on a socket that only that
+//! service can reach. The state machine decides what they mean for the service's phase.
 
 use std::io::IoSliceMut;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
@@ -9,25 +9,25 @@ use nix::cmsg_space;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, UnixCredentials, recvmsg};
 use tokio::io::unix::AsyncFd;
 
-/// Largest datagram that is looked at, bytes: systemd's own limit.
+/// The most bytes read of a datagram. This is systemd's own limit.
 const DATAGRAM_BYTES: usize = 4096;
-/// Most of a status text that is kept, characters.
+/// The most characters kept of a status text.
 const STATUS_CHARS: usize = 200;
-/// Datagrams taken in one go; a service that sends more waits for [`PAUSE`].
+/// The most datagrams read in one batch. A full batch is followed by [`PAUSE`].
 const BATCH: usize = 16;
-/// So that a service that floods its socket costs a few wake-ups a second and no more.
+/// The pause after a full batch, which limits a service that floods its socket to a few wake-ups a second.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What one or more datagrams said.
+/// The combined content of one or more datagrams.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Said {
     pub ready: bool,
-    /// The last `STATUS=`.
+    /// The value of the last `STATUS=` line.
     pub status: Option<String>,
 }
 
 impl Said {
-    /// Adds one datagram. Names that are not ours to act on (STOPPING, RELOADING, WATCHDOG, …) are passed over.
+    /// Parses one datagram. Unsupported names (STOPPING, RELOADING, WATCHDOG, …) are ignored.
     fn hear(&mut self, datagram: &[u8]) {
         for line in String::from_utf8_lossy(datagram).lines() {
             match line.split_once('=') {
@@ -42,22 +42,22 @@ impl Said {
     }
 }
 
-/// The receiving end, watched.
+/// The receiving end of a service's notify socket.
 pub struct Ear {
     socket: AsyncFd<OwnedFd>,
-    /// Datagrams of other users are not the service's.
+    /// The service's uid. Datagrams from other users are ignored.
     uid: u32,
 }
 
 impl Ear {
     pub fn new(socket: BorrowedFd<'_>, uid: u32) -> std::io::Result<Self> {
-        // Deprecated for types that may change their descriptor; see `run.rs`.
+        // `run.rs` explains why this deprecated constructor is safe here.
         #[expect(deprecated)]
         let socket = AsyncFd::new(socket.try_clone_to_owned()?)?;
         Ok(Self { socket, uid })
     }
 
-    /// Waits until something was said.
+    /// Waits for at least one datagram, and returns the content of the batch.
     pub async fn listen(&self) -> std::io::Result<Said> {
         let mut said = Said::default();
         let mut heard = 0;
@@ -85,8 +85,8 @@ impl Ear {
     }
 }
 
-/// One datagram and who sent it. There is room for credentials only: descriptors that come along are closed by the
-/// kernel.
+/// Receives one datagram and its sender's uid. The control buffer has room only for credentials, so the
+/// kernel closes any descriptors that were sent along.
 fn receive(socket: &OwnedFd) -> std::io::Result<(Vec<u8>, Option<u32>)> {
     let mut buffer = vec![0; DATAGRAM_BYTES];
     let mut control = cmsg_space!(UnixCredentials);

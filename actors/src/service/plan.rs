@@ -1,5 +1,5 @@
-//! What a service actor needs to know about its service, taken from its policy. The confinement is not here: that
-//! part of the policy is the launcher's.
+//! The part of a profile that a service actor needs. The sandbox settings are not included, since only the
+//! launcher uses them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,26 +11,27 @@ use super::machine::Rules;
 use super::probe::Target;
 use super::reasons::Limits;
 
-/// A text that is known once the node knows its own name and address.
+/// Builds an address or URL from the node's variables, which are known only once the node is enrolled.
 pub type Address = Arc<dyn Fn(&Variables) -> String + Send + Sync>;
 
 pub struct ServicePlan {
     pub name: String,
     /// Services that start before this one.
     pub after: Vec<String>,
-    /// It joins the same service on other nodes, or its files name them, so a new node starts it after its first peer list.
+    /// Whether the service joins its peers on other nodes, or its files list them. A new node starts such a
+    /// service only after it has received its first peer list.
     pub joins: bool,
     pub rules: Rules,
     pub stop_signal: i32,
-    /// None: it cannot read its configuration again.
+    /// The reload signal, or `None` if the service cannot reload its configuration.
     pub reload_signal: Option<i32>,
-    /// Its processes run as this user and no others do.
+    /// The uid of the service's processes, which no other service shares.
     pub uid: u32,
-    /// For what status says; the kernel holds them.
+    /// The resource limits, used only to explain status. The kernel enforces them.
     pub limits: Limits,
     pub readiness: ReadinessPlan,
     pub liveness: Option<LivenessPlan>,
-    /// `audit` or `enforce`.
+    /// The seccomp mode: `audit` or `enforce`.
     pub seccomp: String,
     pub backup: Option<Declared>,
 }
@@ -39,9 +40,9 @@ pub struct ServicePlan {
 pub enum ReadinessPlan {
     None,
     Probe(ProbePlan),
-    /// As `Probe`, but after this long it keeps running as unhealthy.
+    /// Like `Probe`, but a service that is not ready after this long keeps running, and counts as unhealthy.
     Wait(ProbePlan, Duration),
-    /// It says `READY=1` on its notify socket.
+    /// The service sends `READY=1` on its notify socket.
     Notify,
 }
 
@@ -104,7 +105,7 @@ impl ServicePlan {
             reload_signal: policy.reload.map(|signal| signal.number()),
             uid: policy.uid,
             limits: Limits {
-                // One that follows the machine is known only at the start.
+                // A limit that scales with the machine's memory is not known until the service is launched.
                 memory_bytes: policy.cgroup.memory_bytes.filter(|_| policy.scaling.memory_percent.is_none()),
                 pids: policy.cgroup.pids,
             },

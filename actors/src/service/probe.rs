@@ -1,14 +1,14 @@
-//! Asks a service whether it is there: a TCP connection or an HTTP answer in the 200s. Owns one attempt; how often
-//! and how long is the service actor's.
+//! Probes a service once, by a TCP connection or an HTTP request that must return 2xx. The service actor
+//! decides how often to probe and for how long.
 
 use std::time::Duration;
 
-/// What is asked.
+/// What a probe connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// `host:port` that accepts a connection.
+    /// A `host:port` that must accept a connection.
     Tcp(String),
-    /// A URL that answers 2xx.
+    /// A URL that must return 2xx.
     Http(String),
 }
 
@@ -20,16 +20,16 @@ pub enum ProbeError {
     Connect(String, String),
     #[error("{0} answered {1}")]
     Status(String, u16),
-    /// As `Status`, with the last line of the answer.
+    /// Like `Status`, with the last line of the response body.
     #[error("{0} answered {1}: {2}")]
     Explained(String, u16, String),
 }
 
-/// Most of a failed answer that is read, and most of it that is shown.
+/// The most bytes read of an error response. The next constant limits how much of it is shown.
 const BODY_LIMIT_BYTES: usize = 4096;
 const EXPLANATION_CHARS: usize = 120;
 
-/// One attempt, at most `limit` long.
+/// Probes the target once, with `limit` as the timeout.
 pub async fn check(target: &Target, limit: Duration) -> Result<(), ProbeError> {
     let (Target::Tcp(name) | Target::Http(name)) = target;
     let attempt = async {
@@ -45,7 +45,7 @@ pub async fn check(target: &Target, limit: Duration) -> Result<(), ProbeError> {
 }
 
 async fn get(url: &str, limit: Duration) -> Result<(), ProbeError> {
-    // The caller's limit is the only one, so that every timeout is reported as one.
+    // The client's own timeouts must not fire before the caller's, so that every timeout is `TimedOut`.
     let connector = awc::Connector::new().timeout(limit.saturating_mul(2));
     let client = awc::Client::builder().connector(connector).disable_timeout().disable_redirects().finish();
     let response = client.get(url).insert_header(("connection", "close")).send().await;

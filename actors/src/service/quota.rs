@@ -1,5 +1,6 @@
-//! How much of the data volume a service owns and may own, by its uid: ext4's user quota. The volume is made with it
-//! (crates/volume); this file sets limits and reads use. A file system without quotas is said so, not ignored.
+//! Sets and reads a service's disk quota on the data volume, through ext4's user quota for the service's uid.
+//! `crates/volume` enables quotas when it formats the volume. Setting a limit on a file system without quotas
+//! is an error.
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
@@ -12,9 +13,10 @@ use nix::sys::statvfs::statvfs;
 
 /// The unit of block limits in quotactl(2) (QIF_DQBLKSIZE).
 const UNIT_BYTES: u64 = 1024;
-/// ext4 has an inode for every 16 KiB; twice as many for its share, so that empty files cannot use up everybody's.
+/// A quota allows one inode per this many bytes. ext4 has one per 16 KiB, so a service gets twice its
+/// proportional share, but cannot use up all inodes with empty files.
 const BYTES_PER_INODE: u64 = 8192;
-/// Room for the folders of a service with a small limit.
+/// The smallest inode limit, which leaves a service with a small quota room for its folders.
 const INODES_MIN: u64 = 1024;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,7 +26,7 @@ pub struct Amounts {
 }
 
 impl Amounts {
-    /// A limit as the kernel stores it. Never 0, which would be none.
+    /// Converts a size into limits as the kernel stores them. They are never 0, which would mean unlimited.
     pub fn for_bytes(bytes: u64) -> Self {
         Self {
             bytes: (bytes / UNIT_BYTES).max(1) * UNIT_BYTES,
@@ -33,11 +35,11 @@ impl Amounts {
     }
 }
 
-/// One uid on one file system.
+/// The quota account of one uid on one file system.
 pub struct Account {
     device: PathBuf,
     uid: i32,
-    /// All blocks of the file system.
+    /// The total size of the file system.
     size_bytes: u64,
     available: Amounts,
 }
@@ -55,7 +57,7 @@ pub enum QuotaError {
 }
 
 impl Account {
-    /// That of `uid` on the file system of `path`.
+    /// Finds the account of `uid` on the file system that holds `path`.
     pub fn find(path: &Path, uid: u32) -> Result<Self, QuotaError> {
         let failed = |source| QuotaError::FileSystem { path: path.to_owned(), source };
         let device = path.metadata().map_err(failed)?.dev();
@@ -74,7 +76,7 @@ impl Account {
         self.size_bytes
     }
 
-    /// What was free for services when the account was found.
+    /// Returns the space and inodes that were free for services when [`Self::find`] was called.
     pub fn available(&self) -> Amounts {
         self.available
     }
@@ -86,7 +88,7 @@ impl Account {
         let fields = QuotaValidFlags::QIF_LIMITS;
         match quotactl_set(QuotaType::USRQUOTA, &self.device, self.uid, &record, fields) {
             Ok(()) => Ok(()),
-            // No quotas, or none in this kernel.
+            // Quotas are off on this file system, or the kernel lacks them.
             Err(Errno::ESRCH | Errno::ENOSYS | Errno::ENOTBLK) => {
                 Err(QuotaError::NoQuotas { device: self.device.clone() })
             }
@@ -94,7 +96,8 @@ impl Account {
         }
     }
 
-    /// What the uid owns and may own, when that is counted. The file system keeps the limit across boots.
+    /// Returns the uid's usage and its limit, or `None` if quotas are off. The file system keeps the limit
+    /// across boots.
     pub fn read(&self) -> Option<(Amounts, Amounts)> {
         let record = quotactl_get(QuotaType::USRQUOTA, &self.device, self.uid).ok()?;
         let used = Amounts { bytes: record.occupied_space()?, inodes: record.allocated_inodes()? };
@@ -102,13 +105,13 @@ impl Account {
         Some((used, Amounts { bytes, inodes: record.inodes_hard_limit()? }))
     }
 
-    /// The same in bytes.
+    /// Returns the usage and the limit in bytes.
     pub fn used(&self) -> Option<(u64, u64)> {
         self.read().map(|(used, limit)| (used.bytes, limit.bytes))
     }
 }
 
-/// The source column of the mount with this `major:minor` in the text of mountinfo (proc(5)).
+/// Returns the source device of the mount with this `major:minor`, from the text of mountinfo (proc(5)).
 fn source_of(mounts: &str, number: &str) -> Option<String> {
     mounts.lines().find_map(|line| {
         let (left, right) = line.split_once(" - ")?;
@@ -132,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_file_system_without_quotas_is_said_so() {
-        // A folder of the build machine: no quota is on there, whatever it is.
+        // `/proc` has no quotas on any build machine.
         let account = Account::find(Path::new("/proc"), 4711).unwrap();
         assert!(account.limit(Amounts::for_bytes(1 << 20)).is_err());
         assert_eq!(account.used(), None);

@@ -1,30 +1,30 @@
-//! What status says of a service, in words: how it ended, and which walls of its box it stands at while it runs. Pure:
-//! what was counted and seen goes in, a sentence comes out.
+//! Words a service's status: why it exited, and which resource limits it has hit while running. The functions
+//! here are pure.
 
 use nix::sys::signal::Signal;
 
 use crate::ports::{Exit, Usage};
 pub use crate::refusals::Kill;
 
-/// The limits of the policy that a service can run into and go on.
+/// The profile's limits that status messages quote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Limits {
     pub memory_bytes: Option<u64>,
     pub pids: Option<u64>,
 }
 
-/// What is known of a child that has ended.
+/// What is known about a child that has exited.
 pub struct Ending<'a> {
     pub exit: Exit,
     pub limits: &'a Limits,
     pub before: &'a Usage,
     pub after: &'a Usage,
-    /// The last kill of this run.
+    /// The last system call for which a process of this run was killed.
     pub kill: Option<&'a Kill>,
     pub last_words: &'a str,
 }
 
-/// How it ended, and why where that is known.
+/// Describes how the child exited, and why if that is known.
 pub fn ending(ending: &Ending<'_>) -> String {
     let Ending { exit, limits, before, after, .. } = ending;
     let signal = match exit {
@@ -65,7 +65,7 @@ pub fn ending(ending: &Ending<'_>) -> String {
     text
 }
 
-/// A wall that a running service stands at.
+/// A limit that a running service has hit, or another condition that status reports about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wall {
     Pids {
@@ -81,17 +81,17 @@ pub enum Wall {
     Mute,
     /// A signal has stopped its main process.
     Paused,
-    /// One that is missing: what the kernel lacks.
+    /// The kernel lacks these features, so a restriction in the profile is not enforced.
     Kernel(String),
 }
 
 impl Wall {
-    /// Whether clients are turned away for as long as it stands.
+    /// Returns whether the service cannot serve clients while this condition lasts.
     pub fn stops_serving(&self) -> bool {
         matches!(self, Self::Disk { .. } | Self::Paused)
     }
 
-    /// Whether it is the same wall, whatever was counted since.
+    /// Returns whether both are the same kind of condition, ignoring their counters.
     pub fn is_like(&self, other: &Wall) -> bool {
         std::mem::discriminant(self) == std::mem::discriminant(other)
     }
@@ -120,7 +120,7 @@ impl std::fmt::Display for Wall {
     }
 }
 
-/// The walls that a running service stands at or met since it was started.
+/// Returns the limits that a running service is at, or has hit since it was started.
 pub fn walls(limits: &Limits, before: &Usage, now: &Usage, output_closed: bool) -> Vec<Wall> {
     let mut walls = Vec::new();
     let refused = now.forks_refused.saturating_sub(before.forks_refused);
@@ -132,7 +132,7 @@ pub fn walls(limits: &Limits, before: &Usage, now: &Usage, output_closed: bool) 
         walls.push(Wall::Memory { kills });
     }
     if let (Some(limit), Some(used)) = (now.disk_limit_bytes, now.disk_bytes) {
-        // The kernel refuses the block that would pass the limit: what is used stays up to a block below it.
+        // The kernel refuses the block that would exceed the limit, so usage can stop just below it.
         if used.saturating_add(DISK_SLACK_BYTES) > limit {
             walls.push(Wall::Disk { limit });
         }
@@ -143,7 +143,7 @@ pub fn walls(limits: &Limits, before: &Usage, now: &Usage, output_closed: bool) 
     walls
 }
 
-/// ext4's largest block with as much again for its own bookkeeping, bytes.
+/// How close to its quota a service counts as full: ext4's largest block, plus another for metadata.
 const DISK_SLACK_BYTES: u64 = 8192;
 
 pub(super) fn mebibytes(bytes: u64) -> String {

@@ -39,9 +39,10 @@ pub struct Record {
     #[serde(skip)]
     service: String,
     pub(crate) epoch: Option<Epoch>,
-    /// A recovery left this node out, so whatever its service acknowledged would be lost.
+    /// Whether a recovery left this node out. Its service must not start, as any write that it acknowledged
+    /// would be lost.
     pub(crate) removed: bool,
-    /// Sequence of the statement by which the data was last replaced in this epoch.
+    /// The sequence number of the last `rebuild` statement that replaced the data in this epoch.
     pub(crate) rebuilt: u64,
     pub(crate) rebuilding: Option<Rebuilding>,
     /// The replica has committed writes that conflict with those of other nodes.
@@ -49,7 +50,7 @@ pub struct Record {
     pub(crate) forked: bool,
 }
 
-/// The node is leaving its group, and still has its data.
+/// A rebuild in progress: the node is leaving its group, and still has its old data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Rebuilding {
     pub sequence: u64,
@@ -60,8 +61,9 @@ fn path(service: &str, volume_root: &Path) -> PathBuf {
     state_file::path(volume_root, &format!("replica-{service}.json"))
 }
 
-/// Whether a replica on this node has forked. A trial must not fail then: the service is unready through no
-/// fault of the release, and the previous release might let the leader overwrite this side of the fork.
+/// Returns whether a replica on this node has forked. A trial must not fail then: the service is unready
+/// through no fault of the release, and the previous release might let the leader overwrite this side of the
+/// fork.
 pub fn has_fork(facts: &Facts) -> bool {
     facts.alarms().iter().any(|alarm| alarm.name.split_once('-').is_some_and(|(kind, _)| kind == FORK_ALARM))
 }
@@ -75,7 +77,8 @@ pub(crate) fn rebuilt_by(directive_id: &str) -> Option<u64> {
     directive_id.rsplit(' ').next()?.parse().ok()
 }
 
-/// Returns the default if the file is missing, as for the guardian, which starts before the volume is open.
+/// Reads a JSON file, or returns the default if it is missing. That includes the guardian's record, since the
+/// guardian starts before the volume is open.
 fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, VaultError> {
     let Some(text) = read_if_present(path, LIMIT_BYTES)? else { return Ok(T::default()) };
     serde_json::from_slice(&text).map_err(|_| damaged(path, "the record of a replica"))
@@ -87,14 +90,15 @@ impl Record {
         Ok(Self { service: service.to_owned(), ..read(&path(service, volume_root))? })
     }
 
-    /// The record with which the service last ran, from its directive. The service must be stopped: it owns that file.
+    /// Reconstructs the record with which the service last ran from its directive. The service must be
+    /// stopped, since it owns that file.
     pub(crate) fn last_handed_over(policy: &Policy) -> Result<Self, RecordError> {
         #[derive(Default, Deserialize)]
         struct Directive {
             id: String,
             recovery: Option<Epoch>,
         }
-        // Opening a FIFO would block.
+        // The service could have replaced the file with a FIFO, and opening that would block.
         let path = policy.data_dir().map(|data| data.join(DIRECTIVE)).filter(|path| path.is_file());
         let Directive { id, recovery } = path.map_or(Ok(Directive::default()), |path| read(&path))?;
         let rebuilt = rebuilt_by(&id).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! What a service actor tells operators: status, console lines, and alarms about failures, restarts and the quota.
+//! What a service actor reports to operators: status, console lines, and alarms about failures, restarts and
+//! the disk quota.
 
 use std::time::Duration;
 
@@ -14,17 +15,18 @@ use crate::ports::Usage;
 pub(super) const FAILED_ALARM: &str = "failed";
 const JOB_ALARM: &str = "job";
 const KILLED_ALARM: &str = "killed";
-/// So many crashes within the window are an alarm, although the service is healthy in between.
+/// This many crashes within the window raise an alarm, even if the service is healthy in between.
 const CRASHES: usize = 3;
 const CRASH_WINDOW: Duration = Duration::from_secs(30 * 60);
-/// That alarm clears after so long without another crash.
+/// The crash alarm clears after this long without another crash.
 const CRASH_ALARM_LASTS: Duration = Duration::from_secs(15 * 60);
-/// The quota alarm is raised at the first and cleared below the second, so that it does not flap.
-/// rqlite needs the rest for a snapshot.
+/// The quota alarm is raised at this usage, and cleared only below the next constant, so that it does not
+/// flap. rqlite needs the remaining space for a snapshot.
 const QUOTA_RAISE_PERCENT: u64 = 75;
 const QUOTA_CLEAR_PERCENT: u64 = 72;
 
-/// Whether the service was given up and has not recovered, even if one of its periodic tries is running now.
+/// Returns whether the service was given up and has not recovered, even if one of its periodic tries is
+/// running now.
 pub(crate) fn is_given_up(facts: &Facts, service: &str) -> bool {
     facts.alarms().iter().any(|alarm| alarm.name.split_once('-') == Some((FAILED_ALARM, service)))
 }
@@ -33,7 +35,8 @@ impl ServiceActor {
     pub(super) fn publish(&self) {
         let unready = self.state.unready.iter().map(|why| format!("{NOT_READY}{why}"));
         let problems: Vec<String> = unready.chain(self.walls.iter().map(ToString::to_string)).collect();
-        // What has ended is kept for the machine's last kill, and is no process any more.
+        // `self.run` outlives its process until the machine's final kill, so check the phase before reporting
+        // a pid.
         let alive = matches!(self.state.phase, Phase::Starting | Phase::Running | Phase::Stopping);
         let service = self.run.as_ref().filter(|run| alive && !self.state.is_idle() && run.step.is_none());
         let serves = self.state.unready.is_none() && !self.walls.iter().any(Wall::stops_serving);
@@ -57,7 +60,7 @@ impl ServiceActor {
         );
     }
 
-    /// Reports what the last event has changed.
+    /// Logs the changes from `before`, and updates the alarms.
     pub(super) fn report_changes(&mut self, before: &State) {
         let name = self.plan.name.clone();
         if self.state.restarts != before.restarts {
@@ -82,7 +85,7 @@ impl ServiceActor {
         if before.phase == Phase::Running && self.state.phase != before.phase {
             self.links.facts.clear_alarm(&self.alarm(KILLED_ALARM));
         }
-        // An operator has taken over.
+        // The service is being stopped on purpose, so its failure alarms no longer apply.
         if self.state.phase != before.phase && matches!(self.state.phase, Phase::Stopping | Phase::Stopped) {
             self.crashes.clear();
             self.links.facts.clear_alarm(&self.alarm(JOB_ALARM));
@@ -104,7 +107,8 @@ impl ServiceActor {
         self.report_killed_worker();
     }
 
-    /// A main process replaces its workers and stays healthy, so only this alarm shows that requests fail.
+    /// Raises an alarm if the sandbox has killed a process of the running service. The main process replaces
+    /// its workers and stays healthy, so nothing else would show that requests fail.
     pub(super) fn report_killed_worker(&self) {
         let (facts, name) = (&self.links.facts, &self.plan.name);
         let kill = facts.refusals().last_kill(name).filter(|_| self.state.phase == Phase::Running);
@@ -137,7 +141,7 @@ impl ServiceActor {
 
     pub(super) fn report_quota(&self, usage: &Usage) {
         let (Some(used), Some(limit @ 1..)) = (usage.disk_bytes, usage.disk_limit_bytes) else { return };
-        // Rounded, as the kernel refuses writes a little below the limit.
+        // Round to the nearest percent, as the kernel refuses writes slightly below the limit.
         let percent = (used.saturating_mul(100).saturating_add(limit / 2) / limit).min(100);
         if percent >= QUOTA_RAISE_PERCENT {
             let (name, limit) = (&self.plan.name, mebibytes(limit));
@@ -151,11 +155,11 @@ impl ServiceActor {
         }
     }
 
-    /// The name of this service's alarm of a kind.
+    /// Returns the name of this service's alarm of the given kind.
     pub(super) fn alarm(&self, kind: &str) -> String {
         format!("{kind}-{}", self.plan.name)
     }
 }
 
-/// How the reason of a service begins whose readiness probe fails.
+/// The prefix of a service's status reason while its readiness probe fails.
 pub(super) const NOT_READY: &str = "not ready: ";

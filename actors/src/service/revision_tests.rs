@@ -1,4 +1,5 @@
-//! Settings that place, revise and enforce services, on nodes with real actors and children that ask each other directly.
+//! Tests settings that place services, revise their profiles and enforce seccomp. The nodes have real actors
+//! and child processes, and read each other's state directly instead of over a network.
 
 use std::cell::RefCell;
 use std::fs;
@@ -26,7 +27,7 @@ const APP: &str = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\n
 const ENFORCE: &str = "[services.app]\nmode = 'enforce'\n";
 const FILE: &str = "agent/profile-app.json";
 const SHORT: Duration = Duration::from_millis(300);
-/// A trial that does not pass before the test has failed.
+/// A trial so long that the test times out before the trial could pass.
 const LONG: Duration = Duration::from_secs(40);
 
 type Mesh = Rc<RefCell<BTreeMap<Ipv4Addr, Facts>>>;
@@ -57,7 +58,7 @@ fn shipped(text: &str) -> Shipped {
     Shipped { policy: Arc::new(policy), release: Arc::new(release) }
 }
 
-/// Settings with this profile in place of [`APP`], enforced.
+/// Returns settings that replace [`APP`] with this profile, in enforce mode.
 fn revision(text: &str) -> String {
     format!("{ENFORCE}base = '{}'\nprofile = \"\"\"\n{text}\"\"\"\n", Hash::of(APP.as_bytes()))
 }
@@ -77,7 +78,7 @@ fn empty_volume() -> TempDir {
 }
 
 impl Node {
-    /// With the services `app` and `other`.
+    /// Boots a node with the services `app` and `other`.
     async fn boot(mesh: &Mesh, last: u8, profile: &str, limit: Duration, volume: TempDir) -> Self {
         let sleep: &[&str] = &["/bin/sleep", "60"];
         let plans = vec![plan("app", &[]), plan("other", &[])];
@@ -98,13 +99,14 @@ impl Node {
         Self { house, volume, actors }
     }
 
-    /// Alone, and with this release's profile.
+    /// Boots a copy of this node without peers, with `profile` as the release's profile.
     async fn reboot(&self, profile: &str, limit: Duration) -> Self {
         let last = self.facts().node().identity.unwrap().wg_ip.octets()[3];
         Self::boot(&Mesh::default(), last, profile, limit, self.copy_volume()).await
     }
 
-    /// What a power cut would leave. This node runs on, and would repair a file that a test damaged in its own volume.
+    /// Copies the state files, as a power cut would leave them. A copy is needed because this node keeps
+    /// running, and would repair a file that the test damaged in its own volume.
     fn copy_volume(&self) -> TempDir {
         let volume = empty_volume();
         for file in [FILE, "agent/statements/settings.json"] {
@@ -142,7 +144,7 @@ impl Node {
         self.facts().statements().accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
     }
 
-    /// Returns the detail.
+    /// Waits until the change for this sequence number reaches the given state, and returns its detail text.
     async fn reaches(&self, sequence: u64, change: ProfileChange) -> String {
         let is_there = || (self.in_use().sequence, self.in_use().change) == (sequence, change);
         until(&format!("{change:?} at {sequence}"), is_there).await;
@@ -311,7 +313,7 @@ async fn a_panic_during_a_trial_restores_the_old_profile_and_the_trial_is_repeat
     node.runs_in("enforce").await;
     assert_eq!(node.facts().trials(), [orama_protocol::trials::Trial::Profile("app".into())]);
     node.actors.panic_settings().await;
-    // Withdrawn, so that the trial is not repeated at once.
+    // Withdraw the change, so that the restarted actor does not repeat the trial at once.
     node.hears(2, "[services]").await;
     node.actors.panic_trials().await;
     node.runs_in("audit").await;

@@ -1,6 +1,7 @@
-//! The real launcher: policy in, confined child out, through `orama-sandbox`. Prepares at each start, because the
-//! variables (node id, mesh address) exist only after enrollment and the data folders only after the mount. Its
-//! watcher answers refused calls for as long as the launcher lives, which is as long as the agent.
+//! The real launcher, which starts a confined child from a profile through `orama-sandbox`. It prepares the
+//! sandbox at each start, because the variables (node id, mesh address) exist only after enrollment, and the
+//! data folders only after the mount. Its seccomp watcher handles refused calls for as long as the agent
+//! runs.
 
 mod division;
 mod filesystem;
@@ -37,7 +38,8 @@ pub struct SandboxLauncher {
     limits: Mutex<Limits>,
     /// The prepare step that each service last began. The next launch finishes it if it has succeeded.
     steps: Mutex<BTreeMap<String, (Step, Success)>>,
-    /// Of the volume. In the agent's folder there it remembers which service is one with the same on other nodes.
+    /// The data volume's mount point. The agent's folder there records which services have joined their
+    /// group.
     volume_root: PathBuf,
     /// False for a development node, whose kernel is the host's. What that kernel lacks raises no alarm.
     has_own_kernel: bool,
@@ -66,7 +68,8 @@ impl SandboxLauncher {
         })
     }
 
-    /// For a node on another system's kernel, which may lack controllers and quotas: no profile's limits apply.
+    /// Ignores the profiles' limits, for a node on a host's kernel, which may lack cgroup controllers and
+    /// quotas.
     #[cfg(feature = "loopback")]
     pub fn without_limits(self) -> Self {
         lock(&self.limits).ignore_profiles();
@@ -91,7 +94,8 @@ impl SandboxLauncher {
                 variables.joins = variables.joins.map(|_| JoinAs::Replica);
             }
         }
-        // Who begins is marked as well: from then on nobody needs to be asked.
+        // A service that bootstraps its group is also marked as joined once it is ready, so that later starts
+        // need not ask other nodes.
         let joins = Some(seat).filter(|seat| !policy.cluster.join.is_empty() && !seat.has_joined());
         let replica =
             super::replicas::Record::load(service, &self.volume_root).map_err(|error| chain(&error))?;
@@ -162,10 +166,10 @@ fn watch(task: Task, facts: &Facts) -> std::io::Result<Watcher> {
     Watcher::start_supervised(record, move |round| task.supervise_rounds(round))
 }
 
-/// A service that can be started.
+/// A service that is prepared and can be spawned.
 struct Ready {
     prepared: Prepared,
-    /// It gets the data of others.
+    /// The marker to set once the service is ready, if it has not joined its group yet.
     joins: Option<Seat>,
 }
 
@@ -304,7 +308,7 @@ fn read(cgroup: &Path, file: &str) -> Option<String> {
     std::fs::read_to_string(cgroup.join(file)).ok()
 }
 
-/// The number behind `name` in a control file of `name number` lines.
+/// Returns the number after `name` in a cgroup file of `name number` lines, or 0 if there is none.
 fn counter(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.and_then(|number| number.trim().parse().ok()).unwrap_or(0)
@@ -314,7 +318,7 @@ fn counter(text: &str, name: &str) -> u64 {
 mod tests {
     use super::*;
 
-    /// Only a sandbox wakes a watcher that waits, so the panic comes before its first round.
+    /// Only a sandbox can wake a waiting watcher, so the panic is injected before its first round.
     #[test]
     fn the_seccomp_watcher_recovers_from_a_panic() {
         let task = Task::new("seccomp-watcher", orama_runtime::Policy::UNTIL_DONE);

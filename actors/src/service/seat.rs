@@ -1,5 +1,5 @@
-//! Whether this node's service joins its Raft group as a voter or as a replica. Only a few nodes vote: more would slow
-//! every write.
+//! Decides and records whether this node's service joins its Raft group as a voter or as a non-voting
+//! replica. Only a few nodes vote, since more voters would slow every write.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,8 @@ const ASK_LIMIT: Duration = Duration::from_secs(5);
 const AS_VOTER: &[u8] = b"voter";
 const AS_REPLICA: &[u8] = b"replica";
 
-/// The part for a service that has none yet. `None`: it bootstraps the group, or has none. May ask other nodes, and blocks.
+/// Chooses how a service that has never joined should join. Returns `None` if it should bootstrap the group,
+/// or has no group. This function may query other nodes, and blocks.
 pub fn told(policy: &Policy, facts: &Facts, volume_root: &Path) -> Option<JoinAs> {
     let identity = facts.node().identity?;
     let first =
@@ -28,7 +29,8 @@ pub fn told(policy: &Policy, facts: &Facts, volume_root: &Path) -> Option<JoinAs
     let members = facts.others_running(&policy.name);
     let first = first && members.iter().all(|member| may_ask(facts, &member.node_id, &policy.name));
     let others: Vec<Ipv4Addr> = members.iter().map(|member| member.wg_ip).collect();
-    // The bootstrap node may have left after others joined it, and this node be named in its place.
+    // Being the first node is not enough to bootstrap: the original first node may have left after others
+    // joined its group, and this node may have been named in its place.
     if first && (others.is_empty() || !is_begun(policy, &facts.variables()?, &others, volume_root)) {
         return None;
     }
@@ -36,7 +38,7 @@ pub fn told(policy: &Policy, facts: &Facts, volume_root: &Path) -> Option<JoinAs
     Some(if is_enough { JoinAs::Replica } else { JoinAs::Voter })
 }
 
-/// Whether the service has common data on one of these nodes.
+/// Returns whether the service's group already exists on one of these nodes.
 fn is_begun(policy: &Policy, variables: &Variables, others: &[Ipv4Addr], volume_root: &Path) -> bool {
     let Some(Membership { members, .. }) = &policy.cluster.membership else { return false };
     let urls = others
@@ -51,13 +53,14 @@ fn is_begun(policy: &Policy, variables: &Variables, others: &[Ipv4Addr], volume_
     })
 }
 
-/// What the volume remembers of it. Empty files of earlier agents are those of voters.
+/// The marker files that record a service's membership in its group. An empty `joining` file, as earlier
+/// agents wrote it, means voter.
 pub struct Seat {
-    /// It was started to join, and so must never bootstrap.
+    /// Exists once the service was started to join a group, after which it must never bootstrap one.
     joining: PathBuf,
-    /// It has been ready with them.
+    /// Exists once the service has been ready as a member of its group.
     joined: PathBuf,
-    /// It has left the group, and was not started since.
+    /// Exists if the service has left its group and has not been started since.
     left: PathBuf,
 }
 
@@ -67,7 +70,8 @@ impl Seat {
         Self { joining: mark("joining"), joined: mark("joined"), left: mark("left") }
     }
 
-    /// As what it must still join; `told` is asked when it has no part yet.
+    /// Returns how the service must join, or `None` if it has joined or bootstraps. If no choice is recorded
+    /// yet, `told` makes it.
     pub fn joins(&self, told: impl FnOnce() -> Option<JoinAs>) -> Result<Option<JoinAs>, VaultError> {
         if self.has_joined() {
             return Ok(None);
@@ -75,7 +79,7 @@ impl Seat {
         if let Some(joining) = read_if_present(&self.joining, AS_REPLICA.len())? {
             if self.left.exists() {
                 remove(&self.left)?;
-                // It also syncs the folder.
+                // Rewriting the file syncs the folder, which makes the removal durable.
                 write_atomically(&self.joining, &joining, 0o600)?;
             }
             return Ok(Some(if *joining == AS_REPLICA { JoinAs::Replica } else { JoinAs::Voter }));
@@ -93,45 +97,48 @@ impl Seat {
         self.joined.exists()
     }
 
-    /// It waits for the others' data, or for a place among them.
+    /// Returns whether the service is meant to join a group, and has not been ready in it yet.
     pub fn is_joining(&self) -> bool {
         !self.has_joined() && self.joining.exists()
     }
 
-    /// The others count a member from its join on, before it is ready.
+    /// Returns whether the group may count this node as a member. It does so from the join on, before the
+    /// service is ready.
     pub fn may_be_member(&self) -> bool {
         self.has_joined() || self.joining.exists() && !self.left.exists()
     }
 
-    /// The others have removed it. If it is started again, it joins as `part`.
+    /// Records that the group has removed this node. If the service is started again, it joins as `part`.
     pub fn set_left(&self, part: JoinAs) -> Result<(), VaultError> {
         write_atomically(&self.left, b"", 0o600)?;
         self.join_as(part)
     }
 
-    /// Until this is written it would join again, which does no harm.
+    /// Records that the service has joined. A crash before this write only repeats the join, which is
+    /// harmless.
     pub fn set_joined(&self) -> Result<(), VaultError> {
         write_atomically(&self.joined, b"", 0o600)
     }
 
-    /// There is no group to join, so its next start asks the others once more and then bootstraps.
+    /// Removes the `joining` marker because there is no group to join. The next start asks the other nodes
+    /// once more, and then bootstraps.
     pub fn begin(&self) -> Result<(), VaultError> {
         std::fs::remove_file(&self.joining)
             .map_err(|source| VaultError::Write { path: self.joining.display().to_string(), source })
     }
 
-    /// From its next start on it joins again, as a voter.
+    /// Makes the service join again at its next start, as a voter.
     pub fn join_as_voter(&self) -> Result<(), VaultError> {
         self.join_as(JoinAs::Voter)
     }
 
-    /// From its next start on it joins again.
+    /// Makes the service join again at its next start, as `part`.
     pub fn join_as(&self, part: JoinAs) -> Result<(), VaultError> {
-        // First, so that a power cut never leaves it without a mark.
+        // Write `joining` before removing `joined`, so that a power cut never leaves neither marker.
         let mark = if part == JoinAs::Replica { AS_REPLICA } else { AS_VOTER };
         write_atomically(&self.joining, mark, 0o600)?;
         remove(&self.joined)?;
-        // Again, because it also syncs the folder.
+        // Rewriting the file syncs the folder, which makes the removal durable.
         write_atomically(&self.joining, mark, 0o600)
     }
 }
@@ -159,7 +166,7 @@ mod tests {
         for part in [JoinAs::Voter, JoinAs::Replica] {
             let service = &format!("joins as {part:?}");
             assert_eq!(joins(service, Some(part)), Some(part));
-            // The node with which data began is gone, and it is this one's turn; but the others have that of this service.
+            // This node has become the first node, but it must still join, since the group already exists.
             assert_eq!(joins(service, None), Some(part));
             seat(service).set_joined().unwrap();
             assert_eq!(joins(service, Some(part)), None);
@@ -169,7 +176,7 @@ mod tests {
             assert!(!seat(service).may_be_member());
             assert_eq!((joins(service, None), seat(service).may_be_member()), (Some(part), true));
         }
-        // A link is not followed, so it stands in for a read error.
+        // Symbolic links are not followed, so this one causes a read error.
         std::os::unix::fs::symlink("absent", seat("unreadable").joining).unwrap();
         assert!(seat("unreadable").joins(|| None).is_err(), "it must not bootstrap a second group");
     }

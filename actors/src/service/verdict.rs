@@ -1,19 +1,20 @@
-//! What a series of probes means. Pure. Readiness decides whether a service is healthy, liveness whether it is
-//! restarted; both must tell a broken service from an election or a slow machine.
+//! Evaluates a series of probe results, without I/O. Readiness decides whether a service is healthy, and
+//! liveness whether it is restarted. Neither may mistake an election or a slow machine for a broken service.
 
 use std::time::Duration;
 
-/// Between two readiness probes, after a success and after a failure.
+/// The pause between two readiness probes after a success. The next constant applies after a failure.
 const READY_EVERY: Duration = Duration::from_secs(5);
 const UNREADY_EVERY: Duration = Duration::from_secs(1);
-/// Longest readiness probe.
+/// The timeout of one readiness probe.
 pub const READY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long readiness may fail unreported: longer than a Raft election or a change of the leading gateway. With the
-/// values above, a service is unhealthy within 26 s: a pause, a probe, this time, and one more short pause and probe.
+/// How long readiness may fail before it is reported. This is longer than a Raft election or a change of the
+/// leading gateway. A broken service is thus reported within 26 s: a pause, a probe, this time, a short pause
+/// and another probe.
 const UNREADY_AFTER: Duration = Duration::from_secs(10);
 /// A service that may only be slow gets this many times the failures that its profile allows.
 const SLOW_FACTOR: u32 = 8;
-/// A service works if it used more than one part in this many of a core since the last probe.
+/// A service counts as busy if it has used more than 1/`BUSY_PARTS` of a core since the last probe.
 const BUSY_PARTS: u32 = 500;
 
 #[derive(Default)]
@@ -22,13 +23,14 @@ pub struct Readiness {
 }
 
 impl Readiness {
-    /// Takes the result of a probe that ended at `now`. True: the service has been failing for too long.
+    /// Records the result of a probe that ended at `now`. Returns true if probes have been failing for too
+    /// long.
     pub fn is_lost(&mut self, passed: bool, now: Duration) -> bool {
         self.failing_since = (!passed).then(|| self.failing_since.unwrap_or(now));
         self.failing_since.is_some_and(|since| now.saturating_sub(since) >= UNREADY_AFTER)
     }
 
-    /// Until the next probe.
+    /// Returns the pause before the next probe.
     pub fn pause(&self, is_unready: bool) -> Duration {
         if is_unready || self.failing_since.is_some() { UNREADY_EVERY } else { READY_EVERY }
     }
@@ -38,16 +40,17 @@ impl Readiness {
 #[derive(Clone, Copy)]
 pub struct Failure {
     pub timed_out: bool,
-    /// Processor time that the service used since the probe before, if that is known, and how long ago that was.
+    /// The CPU time that the service has used since the previous probe, if known. `during` is that interval.
     pub cpu: Option<Duration>,
     pub during: Duration,
 }
 
 pub struct Liveness {
     allowed: u32,
-    /// It has answered a probe in this run, so it has finished starting.
+    /// Whether the service has passed a probe in this run, and so has finished starting.
     has_started: bool,
-    /// Consecutive failures, and their weight in parts of [`SLOW_FACTOR`].
+    /// The number of consecutive failures. `weight` is their weighted sum, in which a full failure counts
+    /// [`SLOW_FACTOR`].
     failures: u32,
     weight: u32,
 }
@@ -65,15 +68,16 @@ impl Liveness {
         *self = Self::new(self.allowed, true);
     }
 
-    /// The number of consecutive failures, once the service must be restarted.
+    /// Records a failure. Returns the number of consecutive failures if the service must now be restarted.
     pub fn failed(&mut self, Failure { timed_out, cpu, during }: Failure) -> Option<u32> {
         let busy = cpu.map(|cpu| cpu > during / BUSY_PARTS);
         self.failures = self.failures.saturating_add(1);
         self.weight += match (self.has_started, busy) {
-            // A restart would begin a migration or the replay of a log again.
+            // The service is starting and may be busy. A restart would begin its migration or log replay
+            // again.
             (false, Some(true) | None) => 0,
             (false, Some(false)) => 1,
-            // Overloaded, or on a slow machine: a restart would add load.
+            // The service is overloaded or the machine is slow, and a restart would add load.
             (true, Some(true)) if timed_out => 1,
             (true, Some(_) | None) => SLOW_FACTOR,
         };
@@ -85,7 +89,8 @@ impl Liveness {
 mod tests {
     use super::*;
 
-    /// When a service is found unready whose probes fail, each after `takes`, from just after a success at 0 s.
+    /// Returns when a service is found unready if its last probe passed at 0 s, and each later one fails
+    /// after `takes`.
     fn unready_after(takes: Duration) -> Duration {
         let (mut readiness, mut now) = (Readiness::default(), Duration::ZERO);
         loop {

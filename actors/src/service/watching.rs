@@ -1,5 +1,5 @@
-//! What a service actor watches while its child lives: readiness, the service's own words, liveness, the end, the
-//! walls of its box. Each watch is a future of the actor's, so that it ends with its generation.
+//! What a service actor monitors while its child runs: readiness, the notify socket, liveness, the exit, and
+//! resource limits. Each monitor is a future in the actor's context, so it is cancelled when the actor stops.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use super::{Happened, PROBE_EVERY, ReadinessPlan, Run, ServiceActor, probe};
 use crate::ports::Exit;
 use crate::run::wait_for_exit;
 
-/// On a slow machine, probes would otherwise take much of the processor from the service that is starting.
+/// Returns the pause after a failed start-up probe that took this long. Slow probes get longer pauses, so
+/// that on a slow machine they do not take much CPU from the starting service.
 fn pause_after(probe: Duration) -> Duration {
     (20 * probe).clamp(PROBE_EVERY, 10 * PROBE_EVERY)
 }
@@ -34,7 +35,7 @@ impl ServiceActor {
 
     pub(super) fn await_ready(&mut self, context: &mut Context<Self>) {
         let overdue = match &self.plan.readiness {
-            // It says so itself: see `hear`.
+            // The service reports readiness on its notify socket, which `hear` reads.
             ReadinessPlan::Notify => return,
             ReadinessPlan::Wait(_, overdue) => *overdue,
             ReadinessPlan::None | ReadinessPlan::Probe(_) => Duration::MAX,
@@ -63,7 +64,7 @@ impl ServiceActor {
         self.readiness_probe = Some(context.spawn(applied));
     }
 
-    /// One probe, and then the next, for as long as the service runs.
+    /// Runs one readiness probe and schedules the next, for as long as the service runs.
     pub(super) fn watch_readiness(&mut self, mut readiness: Readiness, context: &mut Context<Self>) {
         let Some(target) = self.readiness_target() else { return };
         let pause = readiness.pause(self.state.unready.is_some());
@@ -83,7 +84,7 @@ impl ServiceActor {
         self.readiness_probe = Some(context.spawn(applied));
     }
 
-    /// Listens to the service itself; a prepare step has nothing to say.
+    /// Starts reading the service's notify socket. That of a prepare step is ignored.
     pub(super) fn watch_words(&mut self, run: &Run, context: &mut Context<Self>) {
         let Some(socket) = run.child.notify_socket().filter(|_| run.step.is_none()) else { return };
         match Ear::new(socket, self.plan.uid) {
@@ -157,11 +158,12 @@ impl ServiceActor {
         };
         context.spawn(exited.into_actor(self).map(|(run, exit, last_words), actor, context| {
             if !actor.run.as_ref().is_some_and(|current| current.is(&run)) {
-                // Collected as a leftover before another was started.
+                // This is the exit of an earlier run, which has since been replaced.
                 return;
             }
             actor.links.facts.set_run(&actor.plan.name, None);
-            // A service that exits when it cannot write is never seen running at its quota.
+            // Check the quota here too, since a service that exits when it cannot write is never sampled at
+            // its limit.
             actor.report_quota(&run.child.usage());
             let event = match (run.step, exit) {
                 (Some(_), Exit::Code(0)) => Event::StepDone,
@@ -169,7 +171,7 @@ impl ServiceActor {
                 _ => Event::Exited(actor.ending(&run, exit, &last_words)),
             };
             actor.apply(event, context);
-            // Kept until here because the machine's last kill goes through it.
+            // The run is cleared only now, because `apply` uses it to kill leftover processes.
             actor.run = None;
         }));
     }
@@ -192,7 +194,8 @@ impl ServiceActor {
         self.plan.after.iter().filter(is_unhealthy).cloned().collect()
     }
 
-    /// Starts a service that was given up, once a dependency that it had to do without is healthy again.
+    /// Starts a service that was given up, once a dependency that was unhealthy since its last launch has
+    /// recovered.
     pub(super) fn return_with_dependency(&mut self, context: &mut Context<Self>) {
         if self.plan.after.is_empty() || !self.links.facts.node().phase.may_run_services() {
             return;
@@ -224,7 +227,8 @@ impl ServiceActor {
         for wall in walls.iter().filter(|wall| !self.walls.iter().any(|old| old.is_like(wall))) {
             tracing::warn!(service = %self.plan.name, "{wall}");
             if let Wall::Kernel(lacks) = wall {
-                // The same for all services: one alarm.
+                // Every service lacks the same features, so the text names no service and yields a single
+                // alarm.
                 let text =
                     format!("services are less confined than their profiles say: the kernel lacks {lacks}");
                 self.links.facts.raise_alarm(&text);
@@ -235,9 +239,10 @@ impl ServiceActor {
     }
 }
 
-/// The kernel still accepts connections for a process that a signal has stopped, so a TCP probe does not notice.
+/// Returns whether a signal has stopped the process. The kernel still accepts connections for such a process,
+/// so a TCP probe does not notice.
 pub(super) fn is_stopped(pid: u32) -> bool {
     let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The state follows the name, which may itself contain parentheses.
+    // The state field follows the process name, which may itself contain parentheses.
     stat.rsplit(|byte| *byte == b')').next().is_some_and(|rest| rest.starts_with(b" T"))
 }

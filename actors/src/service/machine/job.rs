@@ -1,5 +1,5 @@
-//! The transitions in which a job differs from a daemon. Between two runs a job is `Running` without a process.
-//! A run that follows a failure is `Starting`, so that the job stays unhealthy until one succeeds.
+//! The transitions in which a job differs from a daemon. Between two runs a job is `Running` without a
+//! process. A run that follows a failure is `Starting`, so that the job stays unhealthy until a run succeeds.
 
 use std::time::Duration;
 
@@ -9,14 +9,15 @@ use super::{Action, Event, Phase, Rules, State};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// The last run has succeeded, and the next has not begun.
+    /// Whether the last run has succeeded and the next has not begun.
     is_idle: bool,
     has_failed: bool,
     began: Duration,
 }
 
 impl State {
-    /// Returns `None` for an event that means the same as for a daemon. A run that exits with 0 is `StepDone`.
+    /// Handles an event for a job, or returns `None` if it is handled as for a daemon. A run that exits with
+    /// 0 arrives as `StepDone`.
     pub(super) fn step_job(
         &mut self,
         rules: &Rules,
@@ -25,7 +26,7 @@ impl State {
         jitter: u32,
     ) -> Option<Vec<Action>> {
         if let (true, Event::Stop(why) | Event::Restart(why)) = (self.progress.is_idle, event) {
-            // No process has to end first.
+            // An idle job has no process to wait for, so it is stopped at once.
             self.again = matches!(event, Event::Restart(_));
             (self.reason, self.progress.is_idle) = (why.clone(), false);
             return Some(self.stopped(rules));
@@ -74,7 +75,7 @@ impl State {
         self.progress.is_idle
     }
 
-    /// How the run ended that the step from `before` has finished, if it has finished one.
+    /// Returns the result of the job's run, if the transition from `before` to this state has finished one.
     pub(in crate::service) fn job_result(&self, before: &Self) -> Option<Result<(), &str>> {
         let was_running =
             matches!(before.phase, Phase::Starting | Phase::Running) && !before.progress.is_idle;
@@ -95,7 +96,8 @@ mod tests {
     use super::*;
     use crate::service::ServicePlan;
 
-    /// Plays one word at each second, or at the timer for `due`. Returns the phases, each with the second of a spawn.
+    /// Feeds the machine one event per word, a second apart; `due` skips ahead to the timer. Returns the
+    /// phase after each word, with `@SECOND` if a process was spawned.
     fn play(job: &str, words: &str) -> String {
         let text = format!(
             "version = 1\nname = 'a'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'\n\

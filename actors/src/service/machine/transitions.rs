@@ -1,19 +1,20 @@
-//! What each order and event does to the state, for `step` above; in the phases where it does nothing, `step` says so.
+//! The state transitions that `step` in the parent module dispatches to.
 
 use std::time::Duration;
 
 use super::{Action, JITTER_PERCENT, Phase, Rules, State};
 
-/// What is said of a service that its stop signal did not end.
+/// The text added to the reason when a service is still running after its stop signal and grace period.
 const DEAF: &str = "it had to be killed";
-/// A service that was given up has recovered once it has run for this long, or for its window if that is shorter.
+/// A service that was given up counts as recovered once it has run for this long, or for its restart window
+/// if that is shorter.
 const STEADY: Duration = Duration::from_secs(60);
 
 impl State {
     pub(super) fn start(&mut self, rules: &Rules) -> Vec<Action> {
         match self.phase {
             Phase::Waiting | Phase::Stopped | Phase::Backoff => {}
-            // An operator's start forgives what was before.
+            // An explicit start resets the failure history.
             Phase::Failed => {
                 self.recent.clear();
                 self.failures = 0;
@@ -28,7 +29,7 @@ impl State {
         self.launch(rules)
     }
 
-    /// From the first prepare step on: a step that was done says so by what it made.
+    /// Starts from the first prepare step. The launcher skips steps whose result already exists.
     pub(super) fn launch(&mut self, rules: &Rules) -> Vec<Action> {
         self.again = false;
         self.step = 0;
@@ -112,7 +113,7 @@ impl State {
     }
 
     pub(super) fn back_off(&mut self, rules: &Rules, why: String, now: Duration, jitter: u32) -> Vec<Action> {
-        // A service that ran for a whole window had recovered: the next back-off is short again.
+        // A service that ran for a whole window had recovered, so the back-off starts short again.
         if self.running_since.take().is_some_and(|since| now.saturating_sub(since) >= rules.window) {
             self.failures = 0;
         }
@@ -136,7 +137,7 @@ impl State {
         self.phase = Phase::Backoff;
         self.reason = format!("{why}; next start in {:.1} s", pause.as_secs_f64());
         self.restart_cause = why;
-        // What the main process left behind must not hold the ports that the next one needs.
+        // Kill leftover processes, which could hold the ports that the next run needs.
         vec![Action::KillAll, self.set_timer(pause)]
     }
 
@@ -194,8 +195,8 @@ impl State {
                 self.back_off(rules, why, now, jitter)
             }
             Phase::Stopping => {
-                // Asked again after the grace time: a kill that did not take (or a child that cannot be
-                // collected yet) must not leave the service in `stopping` for ever.
+                // Repeat the kill after each grace period, so that a kill without effect, or a child that
+                // cannot be reaped yet, does not leave the service in `Stopping` for ever.
                 if !self.reason.ends_with(DEAF) {
                     self.reason.push_str(&format!("; after {} s {DEAF}", rules.stop_grace.as_secs_f64()));
                 }

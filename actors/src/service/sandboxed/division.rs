@@ -1,4 +1,5 @@
-//! Divides a node's data volume and memory among its services. Pure: `limits.rs` measures, and applies the result.
+//! Divides a node's data volume and memory among its services. The functions here are pure; `limits.rs` takes
+//! the measurements and applies the result. The volume is divided in this order:
 //!
 //! ```text
 //! | agent | reserved services | quotas from settings, fixed `disk_bytes` | the rest, by `disk_weight` |
@@ -7,39 +8,43 @@
 use orama_config::settings::quotas::Quota;
 use orama_policy::Policy;
 
-/// For the agent's logs, keys and the pieces of two releases; a quarter of a small volume.
+/// The space kept for the agent's logs, keys and the pieces of two releases. It is capped at a quarter of the
+/// volume.
 const AGENT_BYTES: u64 = 1 << 30;
-/// Of the volume: ext4 keeps 1 % for root, and some blocks for its own trees.
+/// The part of the volume that services cannot use: ext4 keeps 1 % for root, and some blocks for metadata.
 const UNUSABLE_PERCENT: u64 = 2;
-/// Of the volume, the most for a service whose profile names no weight.
+/// The most of the volume that a service without a `disk_weight` may use.
 const UNWEIGHTED_PERCENT: u64 = 80;
-/// Each weighted service gets this first, so that a low weight is enough on a very small volume.
+/// Each weighted service gets this much first, so that a low weight still suffices on a very small volume.
 const BASE_BYTES: u64 = 16 << 20;
-/// A database holds its data three times during a full snapshot, and once while it restarts.
+/// The room that a database needs, as a multiple of its usage. It holds three copies of its data during a
+/// full snapshot, but only one while it restarts.
 const WORKING_FACTOR: u64 = 3;
-/// What a service gets above data that exceeds a configured quota, to start and to delete.
+/// The extra room for a service whose data exceeds its configured quota, so that it can start and delete
+/// data.
 const HEADROOM_BYTES: u64 = 64 << 20;
-/// As for the bytes of a quota.
+/// The share of the inode limit at which the alarm is raised. The alarm about bytes has the same threshold.
 const INODES_ALARM_PERCENT: u64 = 75;
 
-/// One service on the volume.
+/// One service's inputs to the division of the volume.
 pub struct Claim<'a> {
     pub policy: &'a Policy,
     pub setting: Quota,
     pub used_bytes: u64,
-    /// The quota that the file system remembers; 0 if there is none.
+    /// The limit that is currently set in the file system, or 0 if there is none.
     pub previous_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
-    /// What profile and settings give it.
+    /// The quota that the profile and the settings give the service.
     pub quota_bytes: u64,
-    /// Higher where that would lock the service out of the data that it has.
+    /// The limit to enforce. It exceeds the quota if the service could otherwise not work with its existing
+    /// data.
     pub limit_bytes: u64,
 }
 
-/// What no service may take.
+/// Returns the space that is reserved for the agent.
 pub fn agent_bytes(volume_bytes: u64) -> u64 {
     AGENT_BYTES.min(volume_bytes / 4)
 }
@@ -48,7 +53,8 @@ pub fn unweighted_bytes(volume_bytes: u64) -> u64 {
     volume_bytes / 100 * UNWEIGHTED_PERCENT
 }
 
-/// In the order of the claims. They can add up to more than the volume; [`ceiling`] then protects the reservations.
+/// Returns each claim's share, in the order of `claims`. The shares can add up to more than the volume;
+/// [`ceiling`] then protects the reservations.
 pub fn disk(volume_bytes: u64, claims: &[Claim<'_>]) -> Vec<Share> {
     let pool = volume_bytes - agent_bytes(volume_bytes) - volume_bytes / 100 * UNUSABLE_PERCENT;
     let asked = |claim: &Claim<'_>| claim.setting.disk.map(|amount| amount.bytes_of(volume_bytes));
@@ -58,7 +64,8 @@ pub fn disk(volume_bytes: u64, claims: &[Claim<'_>]) -> Vec<Share> {
     let is_reserved = |claim: &Claim<'_>| claim.policy.scaling.disk_reserved;
     let mut quotas = vec![None::<u64>; claims.len()];
 
-    // No setting lowers a reservation: without the registry, none could raise it again.
+    // A setting never lowers a reservation: if the registry ran out of space, no setting could be applied to
+    // raise it again.
     for (index, weighted) in by_weight(pool, claims, &quotas).into_iter().enumerate() {
         let claim = &claims[index];
         quotas[index] = is_reserved(claim).then(|| weighted.unwrap_or_else(|| fixed(claim)));
@@ -82,7 +89,8 @@ pub fn disk(volume_bytes: u64, claims: &[Claim<'_>]) -> Vec<Share> {
         let unweighted = claim.policy.scaling.disk_weight.is_none().then(|| fixed(claim));
         if let Some(bytes) = asked(claim).or(unweighted) {
             *quota = Some(bytes.min(open));
-            // One that names no size is not expected to use it.
+            // A service with no configured size is not expected to fill its quota, so nothing is deducted for
+            // it.
             if asked(claim).or(claim.policy.filesystem.disk_bytes).is_some() {
                 rest = rest.saturating_sub(bytes);
             }
@@ -96,7 +104,8 @@ pub fn disk(volume_bytes: u64, claims: &[Claim<'_>]) -> Vec<Share> {
     claims.iter().zip(quotas).zip(weighted).map(share).collect()
 }
 
-/// Never above its previous quota, so that a service cannot grow by restarts.
+/// Returns the room that a service needs for its existing data. This never exceeds its previous limit, so a
+/// service cannot grow by restarting.
 fn needed(claim: &Claim<'_>, quota_bytes: u64) -> u64 {
     let wanted = match (claim.setting.disk, claim.policy.scaling.disk_weight) {
         (None, Some(_)) => claim.used_bytes.saturating_mul(WORKING_FACTOR),
@@ -106,7 +115,8 @@ fn needed(claim: &Claim<'_>, quota_bytes: u64) -> u64 {
     wanted.min(claim.previous_bytes)
 }
 
-/// For the weighted claims that are not settled. What one cannot take for its `disk_bytes` goes to the others.
+/// Divides `bytes` by weight among the weighted claims that have no quota in `settled`. Whatever exceeds a
+/// claim's `disk_bytes` cap goes to the others.
 fn by_weight(mut bytes: u64, claims: &[Claim<'_>], settled: &[Option<u64>]) -> Vec<Option<u64>> {
     let open = claims.iter().enumerate().filter(|(index, _)| settled[*index].is_none());
     let mut open: Vec<(usize, u64, u64)> = open
@@ -127,12 +137,14 @@ fn by_weight(mut bytes: u64, claims: &[Claim<'_>], settled: &[Option<u64>]) -> V
     shares
 }
 
-/// How far a service without a reservation may grow now, in bytes or in inodes: not into what others still have reserved.
+/// Returns the current limit, in bytes or inodes, of a service without a reservation. It may not grow into
+/// space that is still reserved for others.
 pub fn ceiling(limit: u64, used: u64, available: u64, still_reserved: u64) -> u64 {
     limit.min(used.saturating_add(available.saturating_sub(still_reserved)))
 }
 
-/// Small files can use up the inodes of a quota at half of its bytes, long before the alarm about those.
+/// Returns whether the inode alarm is due. Small files can exhaust a quota's inodes at half of its bytes,
+/// long before the alarm about bytes is raised.
 pub fn is_short_of_inodes(used: u64, limit: u64) -> bool {
     used.saturating_mul(100) >= limit.saturating_mul(INODES_ALARM_PERCENT)
 }
@@ -140,7 +152,8 @@ pub fn is_short_of_inodes(used: u64, limit: u64) -> bool {
 pub fn memory(machine_bytes: u64, policy: &Policy, setting: Quota) -> Option<u64> {
     let least = policy.cgroup.memory_bytes;
     match setting.memory {
-        // A slip of the unit must not stop the services through which it would be corrected.
+        // Grant at least half of the profile's limit. A mistyped unit must not stop the services that are
+        // needed to correct the setting.
         Some(amount) => Some(amount.bytes_of(machine_bytes).max(least.unwrap_or(0) / 2)),
         None => least.max(policy.scaling.memory_percent.map(|percent| machine_bytes / 100 * percent)),
     }

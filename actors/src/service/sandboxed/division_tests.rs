@@ -1,4 +1,4 @@
-//! The shipped profiles on machines of every size.
+//! Tests the division with the shipped profiles, on machines of every size.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +20,8 @@ fn quotas(text: &str) -> Quotas {
     Settings::parse(&format!("[quotas]\n{text}")).unwrap().quotas
 }
 
-/// `data`: a service with its use and its previous quota.
+/// Divides a volume. `data` names one service, with its used bytes and its previous limit; the others are
+/// empty.
 fn divide(
     volume: u64,
     policies: &[Policy],

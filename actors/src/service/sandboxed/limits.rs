@@ -1,5 +1,5 @@
-//! Gives each service its share of this machine, and keeps the kernel's limits current while settings and free space change.
-//! The arithmetic is in `division.rs`.
+//! Gives each service its share of this machine, and keeps the kernel's limits current while settings and
+//! free space change. The arithmetic is in `division.rs`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,7 +14,8 @@ use crate::facts::Facts;
 use crate::service::quota::{Account, Amounts, QuotaError};
 
 const ALARM: &str = "quotas";
-/// Files that the agent and the reserved services can still create when the others have used up theirs.
+/// The number of files that the agent and the reserved services can still create when the other services have
+/// used up their inodes.
 const RESERVED_INODES: u64 = 2048;
 
 pub struct Limits {
@@ -24,7 +25,8 @@ pub struct Limits {
     memory_bytes: u64,
     /// False where the kernel has no memory controller.
     limits_memory: bool,
-    /// Made at the first start and when the settings change. Not in between: a service that restarts uses less for a moment.
+    /// The current division, and the quota settings that it is based on. It is recomputed only when the
+    /// settings or a profile's sizes change, because a restarting service briefly uses less than it needs.
     divided: Option<(Quotas, BTreeMap<String, Share>)>,
     /// Applied to every profile before its limits are read.
     pub adjust: fn(Arc<Policy>) -> Arc<Policy>,
@@ -45,7 +47,8 @@ impl Limits {
         }
     }
 
-    /// Also ignores the settings' memory limits: an agent below the root cgroup cannot hand a controller down.
+    /// Disables the profiles' limits, and also the settings' memory limits, since an agent below the root
+    /// cgroup cannot delegate a controller.
     #[cfg(feature = "loopback")]
     pub fn ignore_profiles(&mut self) {
         self.limits_memory = false;
@@ -53,8 +56,9 @@ impl Limits {
         self.policies = self.policies.iter().cloned().map(self.adjust).collect();
     }
 
-    /// The profile with its limits on this node. Where no limit applies, the variables still give the memory of
-    /// the profile as `written`, since a JVM reserves the heap that it is told.
+    /// Returns the profile with the limits that it gets on this node. If no memory limit applies, its
+    /// variables still give the memory of the profile as `written`, since a JVM reserves the heap size that
+    /// it is given.
     pub fn fitted(&mut self, policy: &Policy, written: &Policy) -> Policy {
         self.divide();
         let setting = self.setting(policy);
@@ -70,13 +74,14 @@ impl Limits {
         })
     }
 
-    /// Before the first byte is written. `policy` is the profile as written, and its data directory exists.
+    /// Sets the service's disk quota. Call it before the service starts, once its data directory exists.
+    /// `policy` is the profile before [`Self::fitted`].
     pub fn limit_disk(&self, policy: &Policy) -> Result<(), QuotaError> {
         let Some(path) = policy.data_dir() else { return Ok(()) };
         let account = Account::find(path, policy.uid)?;
         let limit = match self.share(policy) {
             Some(share) => self.current(policy, &account, share, self.still_reserved_bytes()),
-            // Its data is not on the volume.
+            // The service's data is not on the data volume, so it has no share.
             None => {
                 let most = division::unweighted_bytes(account.size_bytes());
                 Amounts::for_bytes(policy.filesystem.disk_bytes.unwrap_or(u64::MAX).min(most))
@@ -88,7 +93,7 @@ impl Limits {
         }
     }
 
-    /// While the volume is open.
+    /// Updates the kernel's limits and the quota alarm. Call it only while the volume is open.
     pub fn tend(&mut self) {
         self.divide();
         let still_reserved = self.still_reserved_bytes();
