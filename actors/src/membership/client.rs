@@ -59,7 +59,7 @@ impl GroupClient {
         self.facts.variables().map(|variables| variables.node_id).unwrap_or_default()
     }
 
-    /// The other nodes that run the service.
+    /// Returns the ids of the other nodes that run the service.
     pub fn others(&self) -> Vec<String> {
         self.facts.others_running(self.service()).into_iter().map(|member| member.node_id).collect()
     }
@@ -114,7 +114,7 @@ impl GroupClient {
         Ok(self.policy.expand(template, &there.ok_or_else(|| format!("{node_id} is not a member"))?))
     }
 
-    /// Puts `path` at the origin of the profile's `members` URL.
+    /// Returns a URL for `path` with the host and port of the profile's `members` URL on that node.
     fn url(&self, node_id: &str, path: &str) -> Option<String> {
         let members = self.expand_at(&self.membership.members, node_id).ok()?;
         let origin = members.strip_prefix("http://")?.split(['/', '?']).next()?;
@@ -182,7 +182,7 @@ impl GroupClient {
         self.poll(others.iter().cycle().skip(first).take(POLLED_OTHERS).cloned().collect()).await
     }
 
-    /// Polls this node, `others`, and the voters that they name. Removed nodes are not asked.
+    /// Polls this node, `others`, and the voters that their reports list. Removed nodes are not asked.
     async fn poll(&self, others: Vec<String>) -> Poll {
         let (name, own, node) = (&self.policy.name, self.node_id(), self.facts.node());
         let (client, departed) = (self.client(ASK_LIMIT), &node.departed);
@@ -225,7 +225,7 @@ async fn each<T>(nodes: Vec<String>, ask: impl AsyncFn(&str) -> T) -> Vec<(Strin
     nodes.into_iter().zip(answers).collect()
 }
 
-/// Whether a TCP connection to this address and port succeeds in time.
+/// Returns whether a TCP connection to this address and port succeeds in time.
 async fn accepts(address: Option<Ipv4Addr>, port: u16) -> bool {
     let Some(address) = address else { return false };
     matches!(tokio::time::timeout(ASK_LIMIT, orama_runtime::connect((address, port))).await, Ok(Ok(_)))

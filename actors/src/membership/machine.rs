@@ -28,7 +28,8 @@ use crate::facts::Departure;
 use crate::service::replicas::Record;
 use crate::statements::Accepted;
 
-/// The pause between two rounds. The urgent one applies while a group has no leader or a change is under way.
+/// The pause between two rounds. The shorter pause below applies while a group has no leader or a change is
+/// under way.
 const ROUND_EVERY: Duration = Duration::from_secs(5);
 const URGENT_ROUND_EVERY: Duration = Duration::from_secs(1);
 
@@ -37,20 +38,20 @@ const URGENT_ROUND_EVERY: Duration = Duration::from_secs(1);
 pub(super) struct View {
     pub now: Instant,
     pub unix_seconds: u64,
-    /// The base of the machine's longer timeouts.
+    /// The duration from which the machine's longer timeouts are derived.
     pub timeout: Duration,
 
     pub service: String,
-    /// The profile names a Raft port. Other services only have a list of members.
+    /// Whether the profile names a Raft port. A service without one only has a list of members.
     pub has_raft: bool,
-    /// The profile can list the voters apart from the other members.
+    /// Whether the profile has a URL that lists only the voters.
     pub lists_voters: bool,
-    /// A replica without data joins as a non-voter, if the profile allows that.
+    /// How a replica without data joins: as a non-voter, if the profile allows that.
     pub rejoins_as: JoinAs,
 
     /// This node's id.
     pub own: String,
-    /// The service runs here, if only until this node has left its group.
+    /// Whether the service runs here. On a demoted node it does so until the node has left its group.
     pub runs_here: bool,
     /// The gateway has named this node as the one that bootstraps new groups.
     pub is_first: bool,
@@ -69,7 +70,7 @@ pub(super) struct View {
     pub rebuild: Option<Accepted<Rebuild>>,
     pub record: Result<Record, String>,
     pub seat: SeatMarks,
-    /// The service is the registry, which no longer runs here, and its data is still on the volume.
+    /// Whether this service is the registry, no longer runs here, and still has its data on the volume.
     pub has_unused_registry: bool,
 }
 
@@ -90,7 +91,8 @@ impl View {
         last.is_none_or(|last| self.has_passed(last, every))
     }
 
-    /// Whether the node has been removed from the cluster. A node that is only leaving can still vote.
+    /// Returns whether the node has been removed from the cluster. A node that is only leaving can still
+    /// vote.
     fn is_gone(&self, node_id: &str) -> bool {
         self.departed.get(node_id) == Some(&Departure::Gone)
     }
@@ -181,7 +183,7 @@ pub(super) enum Action {
     Warn(String),
     /// Raises or clears the alarm `KIND-SERVICE`.
     Alarm(&'static str, Option<String>),
-    /// Raises such an alarm for a limited time.
+    /// Raises the alarm `KIND-SERVICE` for a limited time.
     Event(&'static str, String),
     PublishVoters(Vec<String>),
     Compare {

@@ -11,7 +11,7 @@ use serde::Deserialize;
 /// The answer to `GET /replica`.
 #[derive(Clone, Debug, Default, Deserialize)]
 pub(super) struct Report {
-    /// This is false while the service starts.
+    /// Whether the service has finished starting.
     pub open: bool,
     pub directive: Option<String>,
     pub recovery: Option<Epoch>,
@@ -21,7 +21,7 @@ pub(super) struct Report {
     #[serde(default)]
     pub rewound: bool,
     /// Whether the replica has no leader because its committed entries conflict with a peer's. Release 0.4
-    /// does not say.
+    /// does not report this field.
     pub forked: Option<bool>,
     #[serde(flatten)]
     pub state: ReplicaState,
@@ -94,12 +94,13 @@ impl Poll {
         self.reports.get(node_id).is_some_and(Report::is_forked)
     }
 
-    /// Whether that replica is running with data, on either side of a fork.
+    /// Returns whether that replica is running with data, on either side of a fork.
     pub fn has_data(&self, node_id: &str) -> bool {
         self.reports.get(node_id).and_then(Report::state).is_some_and(|state| state.position.index > 0)
     }
 
-    /// The epochs after this node's that replicas report, the latest first.
+    /// Returns the reported epochs that are later than this node's, the latest first, each with the node that
+    /// reported it.
     pub fn later_epochs(&self) -> Vec<(&String, &Epoch)> {
         let reported = self.reports.iter().filter_map(|(node_id, it)| Some((node_id, it.recovery.as_ref()?)));
         let own = self.group.epoch.as_ref().map(Epoch::key);
@@ -124,8 +125,8 @@ impl Poll {
             .map(|(node_id, _)| node_id)
     }
 
-    /// Whether a majority of `others` is in this epoch. Nodes without data are not counted. If the owner has
-    /// signed the epoch, nodes that are down are not counted either.
+    /// Returns whether a majority of `others` is in this epoch. Nodes without data are not counted. If the
+    /// owner has signed the epoch, nodes that are down are not counted either.
     pub fn agrees_on(&self, epoch: &Epoch, others: &[String], is_signed: bool) -> bool {
         let is_in =
             |node_id: &str| self.reports.get(node_id).is_some_and(|it| it.recovery.as_ref() == Some(epoch));

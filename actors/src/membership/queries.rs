@@ -1,4 +1,4 @@
-//! What the agent's API asks of the Raft groups. None of it needs the actor's state.
+//! The operations on Raft groups that the agent's API calls. None of them needs the actor's state.
 
 use std::time::Duration;
 

@@ -25,11 +25,11 @@ use crate::supervise::Link;
 /// How long the alarm about a recovery or a refused statement stays raised.
 const EVENT_ALARM: Duration = Duration::from_secs(3600);
 
-/// Restarts the service with this name.
+/// A callback that restarts the service with the given name.
 pub(crate) trait Restart: AsyncFn(&str) {}
 impl<T: AsyncFn(&str)> Restart for T {}
 
-/// The [`Restart`] that goes through the services actor.
+/// Returns a [`Restart`] callback that asks the services actor.
 pub(crate) fn restart_through(services: Link<ServicesActor>) -> impl Restart {
     async move |name: &str| {
         let (name, why) = (name.to_owned(), "its Raft membership changed".into());
@@ -89,7 +89,7 @@ impl Reconciler {
         let _ = self.node.wait_for(|node| node.volume_ready && node.identity.is_some()).await;
     }
 
-    /// Takes workers, this node included, out of the groups of services that they no longer run.
+    /// Removes workers, this node included, from the groups of services that they no longer run.
     pub async fn reconcile_roles(&mut self, restart: &impl Restart) {
         if !self.roles.is_due(orama_runtime::now()) {
             return;
@@ -277,7 +277,7 @@ impl Group {
             Action::MarkBootstrap => self.seat.begin().map_err(|error| describe(&error))?,
             Action::MarkLeft(part) => {
                 self.seat.set_left(*part).map_err(|error| describe(&error))?;
-                // This makes the settings actor place the services again.
+                // This empty edit notifies the settings actor, which then recomputes the placement.
                 facts.edit_machines(|_| ());
             }
             Action::Store(record) => self.store(record)?,
@@ -307,7 +307,7 @@ impl Group {
         Ok(())
     }
 
-    /// The file has the format of HashiCorp's Raft.
+    /// Writes the peers file from which the service recovers, in the format of HashiCorp's Raft.
     fn write_peers(&self, peers: &[Peer]) -> Result<(), String> {
         let GroupClient { policy, membership, .. } = &self.client;
         let raft = membership.raft.as_ref().ok_or("its profile names no peers file")?;

@@ -11,7 +11,7 @@ use crate::service::replicas::Record;
 use crate::services::{ServicesActor, StartService, StopService};
 use crate::supervise::Link;
 
-/// Whether this data directory is still there, whole or in part.
+/// Returns whether the data directory still exists, or a partly deleted copy of it does.
 pub(super) fn is_left(directory: &Path) -> bool {
     directory.exists() || aside(directory).exists()
 }
@@ -25,10 +25,10 @@ pub(super) async fn control_plane(
         let stopped = services.ask(StopService { name: name.into() }).await;
         stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
     }
-    // Nothing is awaited from here on, so that no promotion can start a service in between.
+    // Nothing is awaited from here on, so a promotion cannot start a service during the deletion.
     let is_promoted = facts.runs_here(REGISTRY);
     let data = |name: &str| policies.iter().find(|policy| policy.name == name)?.data_dir();
-    // The registry's directory goes last, since it shows that the deletion is unfinished.
+    // The registry's directory is deleted last, since its presence shows that the deletion is unfinished.
     let mut directories = [GATEWAY, REGISTRY].into_iter().filter_map(data).filter(|_| !is_promoted);
     let wiped = directories.try_for_each(|directory| {
         Record::remove(REGISTRY, volume_root)?;
@@ -44,7 +44,8 @@ fn aside(directory: &Path) -> PathBuf {
     directory.with_extension("removed")
 }
 
-/// Renames the directory before it deletes anything, and follows no link.
+/// Deletes the directory without following links. It is renamed first, so that a power cut never leaves
+/// partial data under its real name.
 fn remove(directory: &Path) -> io::Result<()> {
     let unless_absent = |outcome: io::Result<()>| match outcome {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -15,7 +15,8 @@ use crate::facts::Departure;
 const RETRY_EVERY: Duration = Duration::from_secs(15);
 /// How many timeouts a node waits before it promotes itself again, if the others have since removed it.
 const PROMOTION_BACKOFF: u32 = 4;
-/// How long a node that the others have removed waits for a list of peers that says why.
+/// How long a node that the others have removed from the group waits before it rejoins. In this time a
+/// membership list can arrive and tell it that it is leaving the cluster.
 const DISMISSAL_ARRIVES: Duration = LIST_INTERVAL.saturating_add(RETRY_EVERY);
 
 #[derive(Clone, Debug, Default)]
@@ -24,7 +25,7 @@ pub(super) struct Progress {
     removal_failing_since: Option<Instant>,
     /// Since when the group has had fewer than [`VOTERS`] voters.
     vacant_since: Option<Instant>,
-    /// Since when this node has been out of the group without having left it.
+    /// Since when this node has been missing from the group although it did not remove itself.
     removed_since: Option<Instant>,
     promotion: Promotion,
     promoted_at: Option<Instant>,
@@ -44,9 +45,9 @@ pub(super) enum Review {
 enum Promotion {
     #[default]
     None,
-    /// The volume says that the service joins as a voter, so this node may now leave the group.
+    /// The intent to rejoin as a voter is stored on the volume, so this node may now leave the group.
     Marked { is_retry: bool },
-    /// The last attempt failed, and may or may not have taken effect.
+    /// The last attempt to leave the group failed, and may or may not have taken effect.
     Unconfirmed,
 }
 
@@ -101,7 +102,8 @@ impl Step<'_> {
         self.try_removals(departed)?.map_or(Ok(()), |why| Err(obstacle(why)))
     }
 
-    /// A join that is under way must end first. Otherwise it could make a voter of a node that is then erased.
+    /// Removes this leaving node from the group. A join that is under way must finish first, or it could make
+    /// the node a voter again just before the node is erased.
     pub(super) fn remove_self(&mut self) -> Result<(), Halt> {
         let view = self.view;
         let members = self.replies.members_at(&view.own)?.as_ref().map_err(obstacle)?;
@@ -120,7 +122,7 @@ impl Step<'_> {
             return Ok(None);
         }
         if view.has_raft && leavers.len() > 1 {
-            // Dead nodes go first, since their removal may need the votes of the others.
+            // Remove dead nodes first, since committing their removal may need the votes of the live ones.
             let is_alive = self.replies.listening(&leavers)?;
             leavers.sort_by_key(|node_id| (is_alive[node_id], departed[node_id] == Departure::Leaving));
         }
@@ -162,13 +164,13 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// The other nodes that run the service and are not leaving.
+    /// Returns the other nodes that run the service and are not leaving.
     fn staying(&self) -> Vec<String> {
         self.view.others.iter().filter(|other| !self.view.departed.contains_key(*other)).cloned().collect()
     }
 
-    /// The node that was to bootstrap the group may have left before it did. Its successor takes over once
-    /// every other node has answered that it has no members.
+    /// Bootstraps the group if the node that was to do so left before it did. The new first node takes over
+    /// once every other node has answered with an empty member list.
     fn bootstrap_if_orphaned(&mut self) -> Result<(), Halt> {
         let view = self.view;
         if !view.is_first || view.workers.contains(&view.own) {

@@ -16,11 +16,11 @@ use crate::service::group::ListError;
 const RETRY_EVERY: Duration = Duration::from_secs(2);
 const NOBODY: &str = "no other node runs it";
 
-/// The members that should have left the group.
+/// The workers that are still members of the group, although they should have left it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Workers {
     first_seen: BTreeMap<String, Instant>,
-    /// The service did not list its members.
+    /// Whether the service failed to list its members, so that the check must be repeated.
     is_unknown: bool,
 }
 
@@ -49,7 +49,8 @@ impl RoleSchedule {
         self.has_changed || self.retry_at.is_some_and(|time| time <= now)
     }
 
-    /// Takes the outcome of the duties, and returns the text of the alarm if they have failed for too long.
+    /// Records the outcome of the duties and schedules a retry if needed. Returns the alarm's text if they
+    /// have been failing for longer than the timeout.
     pub fn finish<'a>(
         &mut self,
         outcome: Result<(), String>,
@@ -96,7 +97,8 @@ impl Step<'_> {
         let has_asked = !self.replies.removals.is_empty();
         let must_leave =
             view.workers.contains(own) && view.unassigned.contains(own) && view.seat.may_be_member;
-        // A node that is promoted during its request must still note that it has left.
+        // If the node was promoted while its removal request was in flight, it must still record that it has
+        // left the group.
         if !must_leave && !has_asked {
             return Ok(());
         }
@@ -117,7 +119,8 @@ impl Step<'_> {
                 Ok(members) if members.is_empty() => Err(format!("{other} names no members")),
                 Ok(members) if !members.contains_key(own) => Ok(()),
                 Ok(_) => self.replies.remove(own, other)?,
-                // A rotation has changed the password, so the group already runs without this node.
+                // A secret rotation has changed the password, which this worker does not get. If the other
+                // node is ready, the group already runs without this one.
                 Err(ListError::Unauthorized(_)) => {
                     self.replies.ready(std::slice::from_ref(other))?[0].clone()
                 }
@@ -131,7 +134,7 @@ impl Step<'_> {
         self.actions.push(Action::MarkLeft(view.rejoins_as));
         self.log(format!("left the members of {name}"));
         if !view.unassigned.contains(own) {
-            // The service joins again when it starts.
+            // The node has been promoted meanwhile. Restart the service, which rejoins when it starts.
             self.actions.push(Action::Restart);
         }
         Ok(())

@@ -13,11 +13,12 @@ use crate::membership::poll::Poll;
 use crate::service::replicas::Record;
 use crate::statements::Accepted;
 
-/// A recovery that has not begun after this long is dropped.
+/// A signed recovery that has not begun after this long is dropped.
 const RECOVERY_EXPIRES: Duration = Duration::from_secs(24 * 3600);
 
 impl View {
-    /// Whether a signed epoch is too old to begin. Its number is the Unix time at which it was planned.
+    /// Returns whether a signed epoch is too old to begin. Its number is the Unix time at which it was
+    /// planned.
     pub(super) fn is_expired(&self, epoch: &Epoch) -> bool {
         self.unix_seconds.saturating_sub(epoch.number) > RECOVERY_EXPIRES.as_secs()
     }
@@ -27,7 +28,8 @@ impl View {
         self.recovery.as_ref().filter(|it| it.body.restart.get(&self.service) == Some(epoch))
     }
 
-    /// Whether so many voters have been removed from the cluster that this replica can never have a leader.
+    /// Returns whether so many voters have been removed from the cluster that this replica can never have a
+    /// leader.
     fn is_stranded(&self, state: &ReplicaState, epoch: Option<&Epoch>) -> bool {
         let stays = |node_id: &str| !self.is_gone(node_id);
         match epoch {
@@ -42,7 +44,8 @@ impl Step<'_> {
     /// Enters the latest epoch that others report and that this node can verify. Returns the new record.
     pub(super) fn follow_epoch(&mut self, poll: &Poll) -> Result<Option<Record>, Halt> {
         let (view, reported) = (self.view, poll.later_epochs());
-        // Only the owner may discard one side of a fork, by a statement that removes no other node.
+        // Only the owner may discard one side of a fork. A forked replica therefore follows only a signed
+        // statement that removes either no node or this node.
         let is_forked = view.is_forked() || poll.is_forked(&view.own);
         let is_choice =
             |it: &Accepted<Recovery>| it.body.remove.is_empty() || it.body.remove.contains_key(&view.own);
@@ -54,7 +57,8 @@ impl Step<'_> {
                 return self.enter(epoch).map(Some);
             }
         }
-        // If others run a signed epoch while this node still has a leader, the group has two leaders.
+        // Raise an alarm for an unverified epoch if this node has no leader, or if the epoch is signed:
+        // others then run it while this node keeps its leader, so the group has two leaders.
         let matters = |(_, epoch): &&(_, &Epoch)| self.has_lost_leader() || view.signed(epoch).is_some();
         let doubt = reported.iter().find(matters).map(|(node_id, _)| {
             format!(
@@ -93,14 +97,16 @@ impl Step<'_> {
         self.actions.extend([Action::Warn(text), Action::Store(record.clone())]);
         self.apply_record();
         ["quorum", "epoch"].into_iter().for_each(|kind| self.alarm(kind, None));
-        // Only the source reports the recovery, and not a later node that was given its id.
+        // Only the source node raises the alarm about the recovery. A new node that has since been given the
+        // source's id is still joining and has no earlier epoch, so it stays quiet.
         if epoch.source == *own && (!seat.is_joining || before.epoch.is_some()) {
             self.report_recovery(&epoch.voters);
         }
         Ok(record)
     }
 
-    /// Whether this node has seen for itself that removals have made quorum impossible.
+    /// Returns whether this replica has no leader, and its own state shows that removals have made quorum
+    /// impossible.
     pub(super) fn has_lost_quorum(&self) -> Result<bool, Halt> {
         let (own, epoch) = (self.state.replica.own.as_ref(), self.record()?.epoch.as_ref());
         Ok(self.has_lost_leader() && own.is_some_and(|state| self.view.is_stranded(state, epoch)))

@@ -34,7 +34,7 @@ impl Step<'_> {
                 record.rebuilding = Some(Rebuilding { sequence, trust_leader: body.trust_leader });
                 self.actions.extend([Action::Alarm("rebuild", None), Action::Store(record)]);
             }
-            // An election or a comparison is under way.
+            // An election or a comparison is under way, so try again in the next round.
             Err(NoRebuild::NoLeader | NoRebuild::NotCompared) => {}
             Err(why) => self.refuse_rebuild(sequence, &why.to_string()),
         }

@@ -23,7 +23,8 @@ pub(super) struct Attempt {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// This node is in the signed epoch or a later one, which leaves these nodes out.
+    /// This node is in the signed epoch or a later one. `without` holds the lost nodes that this epoch
+    /// excludes.
     Entered {
         without: BTreeSet<String>,
     },
@@ -32,8 +33,9 @@ enum Outcome {
     Waiting,
 }
 
-/// Returns the nodes to remove from the mesh now, and whether the statement is then done. A refused
-/// statement removes nobody. The removal is repeated only after an attempt since `round_began`.
+/// Returns the nodes to remove from the mesh now, and whether the statement is then done. A refused statement
+/// removes no node. Both results are empty unless a group has made an attempt since `round_began`, so the
+/// removal is not repeated in every round.
 pub(in crate::membership) fn conclude_recovery<'a>(
     sequence: u64,
     groups: impl Iterator<Item = &'a State>,
@@ -69,8 +71,8 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// A voter of the new epoch enters it if quorum is still lost and the source is still the most advanced
-    /// survivor. The other members follow.
+    /// Tries to carry out the signed recovery. A voter of the new epoch enters it if quorum is still lost and
+    /// the source is still the most advanced survivor. The other members follow later.
     fn attempt(&mut self, epoch: &Epoch, lost: &BTreeSet<String>) -> Result<Outcome, Halt> {
         let outcome = self.outcome(self.record()?, epoch, lost);
         if outcome != Outcome::Waiting {
@@ -85,7 +87,8 @@ impl Step<'_> {
         let sees_leader = group.state(&view.own).is_some_and(|state| state.leader.is_some());
         let (has_fork, age) = (poll.fork().is_some(), view.unix_seconds.saturating_sub(epoch.number));
         let (why, is_final) = match group.recovery(lost, 0) {
-            // A survivor that returns late follows the others once it has waited for a leader.
+            // An expired statement is dropped only if this node sees a leader. Otherwise it stays pending, so
+            // that a survivor that returns late can still follow the others into the epoch.
             _ if view.is_expired(epoch) => ("the statement has expired".to_owned(), sees_leader),
             _ if !group.is_plausible(epoch.number, view.unix_seconds) => {
                 ("its number is far too high".to_owned(), true)
@@ -124,7 +127,8 @@ impl Step<'_> {
         Ok(if is_final { Outcome::Dropped } else { Outcome::Waiting })
     }
 
-    /// Says how far a replica with this record has come towards the `signed` epoch.
+    /// Returns whether a replica with this record has entered the `signed` epoch, was removed by it, or still
+    /// waits.
     fn outcome(&mut self, record: &Record, signed: &Epoch, lost: &BTreeSet<String>) -> Outcome {
         let Some(epoch) = record.epoch.as_ref().filter(|epoch| epoch.key() >= signed.key()) else {
             return Outcome::Waiting;

@@ -9,7 +9,7 @@ use super::{Action, Halt, Step};
 use crate::membership::poll::{Poll, Report};
 use crate::service::replicas::FORK_ALARM;
 
-/// The pause between two polls of the voters, with a leader and without.
+/// The pause between two polls of the voters. The shorter pause below applies while there is no leader.
 const POLL_EVERY: Duration = Duration::from_secs(15);
 pub(super) const POLL_EVERY_LEADERLESS: Duration = Duration::from_secs(2);
 /// The interval between two comparisons of the replicas. The leader lengthens it for a large database.
@@ -17,7 +17,8 @@ const COMPARE_EVERY: Duration = Duration::from_secs(15 * 60);
 const ASK_TO_COMPARE_EVERY: Duration = Duration::from_secs(10);
 /// A service that still runs with an outdated record is restarted at most this often.
 const RESTART_EVERY: Duration = Duration::from_secs(60);
-/// The leader counts as lost after this fraction of the timeout, which is longer than an election.
+/// The leader counts as lost after the timeout divided by this number, which is still longer than an
+/// election.
 const LEADER_TIMEOUT_DIVISOR: u32 = 5;
 const RUNBOOK: &str = "docs/runbooks/restored-disk.md";
 

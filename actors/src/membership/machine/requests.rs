@@ -1,5 +1,5 @@
 //! The requests that the machine makes, and their replies. Each accessor returns a reply, or halts the duty
-//! with the request for it. A reply lasts for one duty, so no request is sent twice in it.
+//! with the request for it. Replies are cached until the duty ends, so a duty never sends a request twice.
 
 use std::collections::BTreeMap;
 

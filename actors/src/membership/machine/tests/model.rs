@@ -19,7 +19,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(50);
 pub const SERVICE: &str = "registry";
 pub const UNIX_SECONDS: u64 = 1_800_000_000;
 const TICK: Duration = Duration::from_secs(5);
-/// The duties of a round, as the reconciler batches them.
+/// The duties of a round, batched as in the reconciler. A failure skips the rest of its batch.
 const ROUND: [&[Duty]; 5] = [
     &[Duty::RemoveWorkers, Duty::LeaveAsWorker, Duty::DeleteRegistry],
     &[Duty::Recover],
@@ -37,7 +37,7 @@ pub fn id(node: usize) -> String {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
     PowerCut,
-    /// A write fails, as on a full disk, or a removal does.
+    /// A write or a removal fails without effect, as a write does on a full disk.
     Fails,
     /// A write or a removal takes effect, but reports a failure.
     ReplyLost,
@@ -60,9 +60,9 @@ pub struct Node {
     pub rebuild: Option<Accepted<Rebuild>>,
     /// An epoch that this node falsely reports.
     pub claims: Option<Epoch>,
-    /// The fault strikes after so many more writes, removals and restarts.
+    /// A pending fault, and the number of writes, removals and restarts that succeed before it.
     pub fault: Option<(u8, Fault)>,
-    /// Its writes, removals and restarts so far.
+    /// The writes, removals and restarts that this node has performed so far.
     pub changes: Vec<String>,
     pub alarms: BTreeSet<&'static str>,
 }
@@ -79,8 +79,9 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Each word describes a node: a `V`oter, a `N`on-voter or one that is `J`oining, in lower case if it
-    /// is off. It may also be `g`one, `l`eaving or a `w`orker.
+    /// Builds a cluster with one node per word. The first letter is `V` (voter), `N` (non-voter) or `J`
+    /// (joining), in lower case if the node is off. An optional second letter is `g` (gone), `l` (leaving) or
+    /// `w` (worker).
     pub fn of(words: &str) -> Self {
         let mut cluster = Self {
             now: Instant::now(),
@@ -150,7 +151,7 @@ impl Cluster {
         (node.directive, node.joins) = (directive, node.marked.filter(|_| runs && node.seat.is_joining));
     }
 
-    /// Gives each of these nodes a round at every tick, for so many seconds.
+    /// Advances the clock by `seconds`, and runs one round on each of the `agents` at every tick.
     pub fn run(&mut self, agents: &[String], seconds: u64) {
         for _ in 0..=seconds / TICK.as_secs() {
             for own in agents {
@@ -332,7 +333,7 @@ impl Cluster {
                 return Ok(());
             }
             Action::Restart => {
-                // Only a power cut prevents a restart.
+                // A restart cannot fail in this model, so any due fault other than a power cut is dropped.
                 self.node(own).fault.take_if(|(left, fault)| *left == 0 && *fault != Fault::PowerCut);
                 "Restart".into()
             }

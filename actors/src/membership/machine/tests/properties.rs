@@ -37,7 +37,8 @@ fn staying(cluster: &Cluster) -> BTreeSet<String> {
     cluster.nodes.keys().filter(stays).cloned().collect()
 }
 
-/// The operator takes a node out only while the others keep quorum, and enough stay to outvote one liar.
+/// Returns whether the operator may take this node out: the others must keep quorum, and enough nodes must
+/// stay to outvote one that lies.
 fn can_spare(cluster: &Cluster, own: &str) -> bool {
     let staying = staying(cluster);
     staying.len() > 3 && Quorum::new(cluster.voters(), |it| it != own && staying.contains(it)).spare() > 0

@@ -1,4 +1,4 @@
-//! What one node does in each kind of cluster. [`Cluster::of`] explains the notation.
+//! Table tests of what one node does in each kind of cluster. [`Cluster::of`] explains the notation.
 
 use std::time::Instant;
 
@@ -111,7 +111,7 @@ fn a_leave_at_any_step_of_a_promotion_leaves_no_voter_behind() {
             cluster.join(&own);
             cluster.perform(&own, Duty::RemoveSelf).unwrap();
         }
-        // The agent and the service run on until the node has stopped them.
+        // The agent and the service keep running until the leaving node shuts down, and must not rejoin.
         changes(&mut cluster, 2, 60);
         assert_eq!(cluster.voters(), [id(1)].into(), "after {done} duties");
     }
