@@ -6,10 +6,12 @@ use orama_protocol::roles::GATEWAY;
 
 #[derive(Default, PartialEq)]
 pub(crate) struct Placement {
-    /// By service: whether it runs on the control plane, and the nodes where the opposite holds.
+    /// For each service: whether it runs on control-plane nodes by default, and the nodes that are exceptions
+    /// to that default.
     pub control_plane: BTreeMap<String, (bool, BTreeSet<String>)>,
     pub workers: BTreeSet<String>,
-    /// By node id, then by service: the secrets that it uses. It counts while that node is a worker.
+    /// The services assigned to each node, keyed by node id and then by service, with the secrets that each
+    /// service uses. An entry applies only while that node is a worker.
     pub assigned: BTreeMap<String, BTreeMap<String, BTreeSet<String>>>,
     /// Services that run here only until this node has left their groups.
     pub retiring: BTreeSet<String>,

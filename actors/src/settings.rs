@@ -1,6 +1,7 @@
-//! SettingsActor: keeps the node at the owner's settings. It publishes them, starts and stops services by `placement`,
-//! hands a new network or profile to the trials actor, and stores and reports what came of it. `machine` decides.
-//! The machine is kept outside the actor and replaced only by a complete step, so a panic loses no outcome.
+//! SettingsActor: keeps the node at the owner's settings. It publishes them, starts and stops services as
+//! `placement` says, hands a new network or profile to the trials actor, and stores and reports the outcomes.
+//! `machine` makes the decisions. Its state is kept outside the actor and replaced only after a complete
+//! step, so a panic loses no outcome.
 
 mod change;
 mod keeper;
@@ -43,23 +44,24 @@ use crate::services::{ServicesActor, StartService};
 use crate::supervise::{Link, lock};
 use crate::wg::{GetWireguard, WgActor};
 
-/// A locked node that hears no peer for this many trial limits switches to its other network.
+/// A locked node that hears no peer for this multiple of the trial limit switches to its alternative network.
 const LOCKED_LIMITS: u32 = 5;
 const RETRY: Duration = Duration::from_secs(60);
-/// Between two checks of a promoted node for the cluster secret.
+/// The interval at which a promoted node checks whether it has received the cluster secret.
 const PROMOTION_POLL: Duration = Duration::from_secs(1);
 
-/// Applies the latest settings and the outcomes of trials. Answered when they are reported.
+/// Applies the latest settings and the outcomes of trials. The reply comes once they are stored and reported.
 #[derive(Clone, Message)]
 #[rtype(result = "()")]
 pub(crate) struct Reconcile;
 
-/// The roles of the nodes may have changed.
+/// Recomputes which services run here, because the roles of the nodes may have changed.
 #[derive(Clone, Message)]
 #[rtype(result = "()")]
 struct Place;
 
-/// The machine's network, for both actors: the settings actor switches it before unlock, the trials actor after.
+/// A handle for switching the machine's network. The settings actor switches it before the unlock, and the
+/// trials actor afterwards.
 #[derive(Clone)]
 pub struct Network {
     pub(crate) uplink: Rc<dyn Uplink>,
@@ -68,20 +70,20 @@ pub struct Network {
     pub(crate) limit: Duration,
 }
 
-/// What each generation of the actor starts from.
+/// The handles and state from which the actor is built, again after each panic.
 pub struct Setup {
     pub(crate) facts: Facts,
     pub(crate) services: Link<ServicesActor>,
     pub partition: Option<Arc<dyn BootPartition>>,
     pub network: Option<Network>,
-    /// The pause after a failed write.
+    /// The pause before a failed write is retried.
     pub(crate) retry: Duration,
     pub(crate) changes: watch::Sender<Changes>,
     pub(crate) runs: watch::Sender<Runs>,
     pub(crate) state: State,
 }
 
-/// What outlives the actor.
+/// The state that survives a restart of the actor.
 #[derive(Clone)]
 pub(crate) struct State {
     machine: Arc<Mutex<Machine>>,
@@ -91,7 +93,7 @@ pub(crate) struct State {
 
 pub(crate) struct SettingsActor {
     setup: Rc<Setup>,
-    /// Whether a timer is set to write again, and one to place the services again.
+    /// Whether a timer is set to retry a write. `is_polling` is the same for [`PROMOTION_POLL`].
     is_retrying: bool,
     is_polling: bool,
 }
@@ -121,7 +123,7 @@ impl State {
     }
 }
 
-/// The latest settings, and this node's id.
+/// Returns the latest settings, with any credentials that a worker has fetched, and this node's id.
 fn inputs(facts: &Facts) -> (Latest, String) {
     let node_id = facts.variables().map(|variables| variables.node_id).unwrap_or_default();
     let statement = facts.statements().statement(Latest::KIND);
@@ -134,7 +136,8 @@ fn inputs(facts: &Facts) -> (Latest, String) {
     (latest, node_id)
 }
 
-/// One `message` now and one after each change, each held back until the volume is ready.
+/// Returns a stream that yields `message` at once and after each change. Each item waits until the volume is
+/// ready.
 pub(crate) fn on_change<T, M: Clone>(
     facts: &Facts,
     mut changes: watch::Receiver<T>,
@@ -159,7 +162,7 @@ impl Network {
         Self { uplink, console, wg, limit }
     }
 
-    /// `why` is for the console.
+    /// Switches to `network`, and prints it on the console after the words in `why`.
     pub(crate) fn switch(&self, why: &str, network: UplinkConfig) {
         let text = kept::describe_network(&network);
         self.uplink.apply(network);
@@ -168,7 +171,7 @@ impl Network {
 }
 
 impl Setup {
-    /// The stored settings take effect with [`Load`].
+    /// Registers the release's profiles. The stored settings take effect only with [`Load`].
     pub fn new(
         facts: &Facts,
         services: &Link<ServicesActor>,
@@ -188,7 +191,8 @@ impl Setup {
         Self { facts, services, partition: None, network: None, retry: RETRY, changes, runs, state }
     }
 
-    /// Whichever of two networks works keeps the node reachable, as after a move to an address that did not work before.
+    /// Alternates between two networks while the node is locked and hears no peer. Whichever works keeps the
+    /// node reachable, for example after it was moved to an address that failed earlier.
     async fn alternate_while_locked(self: Rc<Self>) {
         let has_other =
             lock(&self.state.machine).keeper.as_ref().is_some_and(|keeper| keeper.other.is_some());
@@ -197,7 +201,8 @@ impl Setup {
         while tokio::time::timeout(pause, node.wait_for(|it| it.volume_ready)).await.is_err() {
             let mesh = network.wg.ask(GetWireguard).await;
             let hears = matches!(mesh, Ok(Ok(mesh)) if mesh.peers.iter().any(is_heard));
-            // A node that has left still has its files on the boot partition, and may be enrolling again.
+            // Require an identity: a node that has left still has its files on the boot partition, and may be
+            // enrolling again.
             let now = self.facts.node();
             let is_locked = now.identity.is_some() && now.phase != Phase::Provisioning && !now.volume_ready;
             if is_locked
@@ -217,7 +222,8 @@ impl Setup {
         }
     }
 
-    /// Writes both files even if one fails: with a full volume, the next boot still needs its network.
+    /// Stores and publishes the network state, and returns whether it was stored. The boot partition is
+    /// written even if the volume is full, since the next boot needs its network.
     async fn report_network(
         &self,
         NetworkReport { for_volume, for_partition, mut in_use }: NetworkReport,
@@ -237,7 +243,8 @@ impl Setup {
         failure.is_none()
     }
 
-    /// Also starts a service that has failed for lack of them.
+    /// Publishes the service's credentials. If they have changed, a failed service is started, since it may
+    /// have failed for lack of them.
     fn publish_credentials(&self, ProfileReport { service, stored, .. }: &ProfileReport) {
         let state = || self.facts.services().get(service).map(|status| status.state);
         if self.facts.set_credentials(service, &stored.credentials)
@@ -255,7 +262,7 @@ impl Setup {
         let (file, alarm) = (profile_file(&service), format!("profile-{service}"));
         let written = self.write(move |files| files.write(&file, &stored)).await;
         let failure = written.err().map(|why| format!("{why}, so a reboot would repeat the trial"));
-        // A node that was stopped has nothing to add to the alarm of the one that reverted.
+        // `Stopped` raises no alarm, since the node on which the trial failed has already raised one.
         let has_failed = matches!(change, ProfileChange::Reverted | ProfileChange::Refused);
         let text =
             |why| format!("settings of {service} ({}): {why}; see `orama service status`", change.as_str());
@@ -332,7 +339,8 @@ impl Handler<Reconcile> for SettingsActor {
         plan.profiles.iter().for_each(|report| setup.publish_credentials(report));
         let reported = async move {
             let mut is_stored = true;
-            // The volume may have been closed during a trial. Its mount point must stay empty.
+            // The volume may have been closed during a trial, and nothing may be written to its empty mount
+            // point.
             if setup.facts.node().volume_ready {
                 if let Some(report) = plan.network {
                     is_stored &= setup.report_network(report).await;

@@ -1,6 +1,6 @@
-//! TrialsActor: tries a new network, a new profile and a new release, and undoes each that fails. `machine` runs a
-//! network or profile trial, `turn` orders these among the nodes, and `release` judges a release. Stores nothing: the
-//! settings actor does. A trial that a panic interrupts is undone by the next generation, and then repeated.
+//! TrialsActor: tries a new network, profile or release, and reverts it if it fails. `machine` runs a network
+//! or profile trial, `turn` orders these among the nodes, and `release` judges a release. The settings actor
+//! stores the outcomes. If a panic interrupts a trial, the restarted actor reverts it and then repeats it.
 
 mod machine;
 mod peers;
@@ -30,17 +30,18 @@ use crate::settings::{
 };
 use crate::supervise::{Link, Outlet, RestartBook, supervise_forever, until_answered};
 
-/// A node whose peers do not answer on a new network by then goes back to the old one.
+/// How long peers have to answer on a new network before the node reverts to the old one.
 pub const NETWORK_TRIAL: Duration = Duration::from_secs(60);
-/// How long a service must stay healthy on the first nodes. Every other wait is a multiple or a part of it.
+/// How long a service must stay healthy with a new profile on the first nodes. The other timeouts of a
+/// profile trial are multiples or fractions of this trial limit.
 pub const PROFILE_TRIAL: Duration = Duration::from_secs(60);
 
-/// The settings ask for other changes.
+/// Sent when the settings actor has updated the changes that need a trial.
 #[derive(Clone, Message)]
 #[rtype(result = "()")]
 struct ChangesUpdated;
 
-/// What each generation of the actor starts from.
+/// The handles and state from which the actor is built, again after each panic.
 pub(crate) struct Setup<P> {
     facts: Facts,
     services: Link<ServicesActor>,
@@ -48,7 +49,7 @@ pub(crate) struct Setup<P> {
     peers: P,
     network: Option<Network>,
     profile_limit: Duration,
-    /// If the running release is on trial.
+    /// The release trial, if the running release is on trial.
     release: Option<ReleaseTrial>,
     changes: watch::Receiver<Changes>,
     runs: watch::Sender<Runs>,
@@ -56,7 +57,7 @@ pub(crate) struct Setup<P> {
 
 pub(crate) struct TrialsActor<P> {
     setup: Rc<Setup<P>>,
-    /// Each with a number of its own, by which an event for a cancelled one is dropped.
+    /// The machine of each trial, with a unique number so that events for a cancelled machine can be dropped.
     machines: BTreeMap<Trial, (u64, Machine)>,
     started: u64,
 }
@@ -82,7 +83,7 @@ impl<P: Peers + 'static> TrialsActor<P> {
         Self { setup, machines: BTreeMap::new(), started: 0 }
     }
 
-    /// Cancels the turns for changes that are no longer wanted, and starts those for new ones.
+    /// Cancels waiting trials whose change is no longer wanted, and starts a machine for each new change.
     fn follow_changes(&mut self, context: &mut Context<Self>) {
         let setup = Rc::clone(&self.setup);
         let changes = setup.changes.borrow().clone();
@@ -134,7 +135,8 @@ impl<P: Peers + 'static> TrialsActor<P> {
                     setup.facts.refusals().forget_allowed(&new.policy);
                 }
                 record(Some(outcome));
-                // The turn is held until the outcome is reported. The settings actor may be restarting.
+                // Other nodes must keep waiting until the outcome is reported. The request is repeated, as
+                // the settings actor may be restarting.
                 let reported = async move { until_answered(|| setup.settings.ask(Reconcile)).await };
                 context.spawn(reported.into_actor(self).map(move |(), actor, context| {
                     actor.setup.runs.send_modify(|runs| drop(runs.remove(&trial)));
@@ -146,7 +148,7 @@ impl<P: Peers + 'static> TrialsActor<P> {
         }
     }
 
-    /// Gives the machine with this number its next event.
+    /// Runs `observe` after `pause`, and feeds its event to the machine with this number.
     fn observe(
         &self,
         number: u64,
@@ -161,7 +163,7 @@ impl<P: Peers + 'static> TrialsActor<P> {
             (observe(&setup, &trial).await, trial)
         };
         context.spawn(observed.into_actor(self).map(move |(event, trial), actor, context| {
-            // A change that has just been withdrawn must not begin.
+            // Apply the latest changes first, so that a trial that has just been withdrawn does not begin.
             actor.follow_changes(context);
             if let Some((_, machine)) =
                 actor.machines.get_mut(&trial).filter(|(current, _)| *current == number)
@@ -180,7 +182,7 @@ impl<P: Peers> Setup<P> {
         Self { facts, services, settings, peers, network, profile_limit, release, changes, runs }
     }
 
-    /// `None`: this node cannot run such a trial.
+    /// Returns the trial's time limit, or `None` if this node cannot run such a trial.
     fn limit(&self, trial: &Trial) -> Option<Duration> {
         trial
             .service()
@@ -198,7 +200,7 @@ impl<P: Peers> Setup<P> {
         });
     }
 
-    /// To the new network or profile, or with a reason back to the old one.
+    /// Switches to the new network or profile, or back to the old one if `failure` is given.
     fn switch(&self, kind: &Kind, failure: Option<&str>) {
         match (kind, failure) {
             (Kind::Network { old, new, .. }, _) => {
@@ -215,7 +217,8 @@ impl<P: Peers> Setup<P> {
         }
     }
 
-    /// A service that is stopped stays so, and has the profile at its next start.
+    /// Activates the profile and restarts the service. A stopped service stays stopped, and gets the profile
+    /// at its next start.
     fn restart(&self, active: &Active, why: String) {
         let name = &active.policy.name;
         self.facts.set_active(active.clone());
@@ -232,7 +235,8 @@ impl<P: Peers> Setup<P> {
 
     async fn poll(&self, trial: &Trial, stage: Stage) -> Event {
         let facts = &self.facts;
-        // Of the nodes that wait to change their networks, only the next asks about every service.
+        // A profile trial asks about its own service. A network trial asks about all services, but only once
+        // this node is next in line.
         let is_asked = |name: &String| trial.service().map_or(stage != Stage::Queued, |own| own == name);
         let asked: Vec<String> = facts.profiles_in_use().into_keys().filter(is_asked).collect();
         let peers = peers::poll(&self.peers, &asked).await;

@@ -1,5 +1,6 @@
-//! What the settings and trials actors exchange, each through one `watch` channel: the changes that need a trial, and
-//! the trials that have begun. A channel keeps its value when an actor panics, so no outcome is lost.
+//! What the settings and trials actors exchange, through one `watch` channel in each direction: the changes
+//! that need a trial, and the trials that have begun. A channel keeps its value when an actor panics, so no
+//! outcome is lost.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,37 +13,39 @@ use serde::{Deserialize, Serialize};
 
 use crate::facts::Active;
 
-/// Written by the settings actor.
+/// The changes that need a trial. The settings actor writes them.
 pub type Changes = BTreeMap<Trial, Change>;
-/// Written by the trials actor. An entry stays until the settings actor has taken its outcome.
+/// The trials that have begun. The trials actor writes them, and keeps each entry until the settings actor
+/// has processed its outcome.
 pub type Runs = BTreeMap<Trial, Run>;
 
 #[derive(Clone)]
 pub struct Change {
-    /// Of the settings.
+    /// The sequence number of the settings that ask for this change.
     pub(crate) sequence: u64,
     pub(crate) kind: Kind,
 }
 
 #[derive(Clone)]
 pub(crate) enum Kind {
-    /// `is_retry`: no peer answered at the last attempt.
+    /// A new network. `is_retry` is set if it could not be tried last time, because no peer answered.
     Network { old: UplinkConfig, new: UplinkConfig, is_retry: bool },
-    /// `stored` is what the service's file holds once the trial has passed.
+    /// A new profile. `stored` is what to write to the service's file once the trial has passed.
     Profile { old: Active, new: Active, stored: Stored },
 }
 
-/// `profile-NAME.json` in the agent's directory of the volume.
+/// The content of `profile-NAME.json`, in the agent's directory on the volume.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Stored {
-    /// The cluster id that the signatures name.
+    /// The cluster id that the revision's signatures cover.
     pub(super) cluster: String,
     /// The settings of the last profile that passed its trial.
     pub(super) confirmed: Service,
-    /// The revision of the settings whose trial failed, and why. Another revision tries again.
+    /// The sequence number of the settings whose trial failed, and the reason. Newer settings are tried
+    /// again.
     pub(super) reverted: Option<(u64, String)>,
-    /// The credentials in use. With them a worker starts the service while the control plane is down.
+    /// The credentials in use. They let a worker start the service while the control plane is down.
     #[serde(skip_serializing_if = "Values::is_empty")]
     pub(super) credentials: Values,
 }
@@ -50,20 +53,20 @@ pub(crate) struct Stored {
 #[derive(Clone)]
 pub struct Run {
     pub(crate) change: Change,
-    /// `None` while the trial runs.
+    /// The outcome, or `None` while the trial runs.
     pub(crate) outcome: Option<Outcome>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Confirmed,
-    /// With the reason.
+    /// The trial failed for this reason, and the change was undone.
     Reverted(String),
-    /// Not tried, because these settings failed on that node.
+    /// The change was not tried, because it failed on this other node.
     Stopped(Ipv4Addr),
-    /// No peer could have confirmed the network, so nothing was changed.
+    /// No peer answered before the switch, so none could have confirmed the new network. Nothing was changed.
     Alone,
-    /// Undone without a verdict, and to be repeated.
+    /// The trial was undone without a verdict, and will be repeated.
     Interrupted,
 }
 

@@ -1,6 +1,7 @@
-//! Keeps a node's network, update URL, window and channel through updates and rollbacks, and decides which network it
-//! uses or tries. Pure. What is needed before unlock is on the boot partition, which earlier releases leave alone.
-//! That copy is not authenticated; after unlock, the volume corrects it.
+//! Preserves a node's network, update URL, window and channel across updates and rollbacks, and decides which
+//! network it uses or tries. This module does no I/O. The values needed before the unlock are stored on the
+//! boot partition, in a file that earlier releases leave alone. That copy is not authenticated, so the
+//! volume's copy corrects it after the unlock.
 
 use std::net::Ipv4Addr;
 
@@ -14,21 +15,21 @@ use super::latest::Latest;
 
 #[derive(Clone)]
 pub struct Keeper {
-    /// False without a boot partition: nothing is stored, and the network never changes.
+    /// Whether the node has a boot partition. Without one, nothing is stored and the network never changes.
     pub(super) is_durable: bool,
     pub(super) image: Kept,
-    /// What the seed names in this boot.
+    /// The network that the seed names in this boot.
     pub(super) seed: Seeded,
-    /// The network in use, apart from a trial.
+    /// The network in use, except while another is on trial.
     pub(super) running: UplinkConfig,
-    /// The network to try if no peer answers before unlock.
+    /// The alternative network, to try if no peer answers before the unlock.
     pub(super) other: Option<UplinkConfig>,
-    /// What `kept.beside_dhcp` is with that network.
+    /// The value that `kept.beside_dhcp` takes when the node switches to `other`.
     pub(super) other_beside_dhcp: Option<UplinkConfig>,
     pub(super) next: Option<Next>,
-    /// The revision whose network is not tried, and the node on which it failed.
+    /// The sequence number of settings whose network is not tried here, and the node on which it failed.
     pub(super) stopped: Option<(u64, Ipv4Addr)>,
-    /// As this boot began, and then as the volume has it.
+    /// The stored values: from the boot partition until the unlock, and from the volume afterwards.
     pub(super) kept: Kept,
 }
 
@@ -39,17 +40,18 @@ pub(super) struct NetworkReport {
 }
 
 impl Keeper {
-    /// The static network that has DHCP beside it whenever it is in use.
+    /// Returns the static network, if any, with which the other interfaces must use DHCP.
     pub fn beside_dhcp(&self) -> Option<UplinkConfig> {
         self.kept.beside_dhcp.clone()
     }
 
-    /// The networks that a seed names now, or named when the node last stored one.
+    /// Returns the network that the seed names now, and the one that it named when it was last stored.
     pub fn seeded_networks(&self) -> Vec<UplinkConfig> {
         self.seed.network.iter().chain(&self.kept.seed).cloned().collect()
     }
 
-    /// Before unlock: returns the other network, which is in use from now on.
+    /// Swaps the running network with the alternative, and returns the one to use now. It is for a locked
+    /// node.
     pub(super) fn alternate(&mut self) -> UplinkConfig {
         if let Some(other) = &mut self.other {
             std::mem::swap(other, &mut self.running);
@@ -58,10 +60,11 @@ impl Keeper {
         self.running.clone()
     }
 
-    /// At unlock.
+    /// Takes over the volume's copy of the stored values at the unlock, and records the seed of this boot.
     pub(super) fn load(&mut self, in_volume: Option<Kept>) {
         let kept = in_volume.filter(|_| self.is_durable).unwrap_or_else(|| self.kept.clone());
-        // The address in use stays as it works now, with or without DHCP beside it.
+        // For the address in use, keep the current DHCP choice for the other interfaces, since it works. The
+        // volume's value applies only to a different address.
         let is_running = |it: &UplinkConfig| it.has_address_of(&self.running);
         let unused = kept.beside_dhcp.clone().filter(|it| !is_running(it));
         let beside_dhcp = self.beside_dhcp().filter(is_running).or(unused);
@@ -82,7 +85,7 @@ impl Keeper {
         kept.seen.get_or_insert(Seeded { network: kept.seed.clone(), ..Seeded::default() });
     }
 
-    /// The settings with all layers applied.
+    /// Returns this node's effective settings: the owner's, on top of the node's own update values.
     pub(super) fn resolve(&self, latest: &Latest, node_id: &str) -> Settings {
         latest.settings.clone().for_node(node_id, self.kept.update())
     }
@@ -102,7 +105,8 @@ impl Keeper {
         }
     }
 
-    /// `settings` are the resolved ones.
+    /// Compares the network in the settings with the one in use. Returns what to store and report, and the
+    /// change to try, if any. `settings` is the result of [`Self::resolve`].
     pub(super) fn plan(&mut self, latest: &Latest, settings: &Settings) -> (NetworkReport, Option<Change>) {
         let (sequence, mut problems, own) =
             (latest.sequence, latest.problems.clone(), self.kept.own_network());
@@ -110,7 +114,7 @@ impl Keeper {
             Some(_) if !self.is_durable => {
                 Err("ignoring [network]: a development node uses the host's".into())
             }
-            // Settings that are lost, or not understood in full, are no reason to change the network.
+            // Keep the network if the settings are missing, or this release does not fully understand them.
             _ if sequence == 0 || !problems.is_empty() => Ok(self.kept.network.clone()),
             Some(wanted) => wanted,
             None => Ok(own.clone()),

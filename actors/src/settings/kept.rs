@@ -1,4 +1,5 @@
-//! The values that belong to the node and not to a release, and those of the owner's that it needs before unlock. Pure.
+//! The values that belong to the node rather than to a release, and the owner's settings that the node needs
+//! before the unlock. This module does no I/O.
 
 use std::time::Duration;
 
@@ -11,31 +12,36 @@ const ETHERNET_MTU: u16 = 1500;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// The last one that is known to work.
+    /// The last network that is known to work.
     pub network: UplinkConfig,
-    /// The node's own network, while the owner's settings replace it.
+    /// The node's own network, saved while the owner's settings override it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<UplinkConfig>,
-    /// The network of the last changed seed. Earlier releases compare their own reading of the seed with it.
+    /// The seed's network as of its last change. Earlier releases detect a changed seed by comparing with
+    /// this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<UplinkConfig>,
-    /// The last seed that this release read in full. Absent after an earlier one, which understood less of a config drive.
+    /// The last seed that this release read completely. It is absent after an earlier release, which
+    /// understood less of a config drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<Seeded>,
-    /// The static network beside which the other cards use DHCP. It outlives the drive that named it.
+    /// The static network with which the other interfaces use DHCP. It is kept even after the config drive
+    /// that named it is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside_dhcp: Option<UplinkConfig>,
     pub update_url: Option<String>,
     pub update_window: Option<String>,
     pub update_channel: Option<String>,
-    /// This and the following are only on the boot partition.
+    /// A network that has failed or awaits a trial at boot. This field and those below are stored only on the
+    /// boot partition.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<Next>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_down_seconds: Option<u32>,
-    /// Replaces all other members, which are then meant for release 0.3. That drops it when it changes any of them.
+    /// The real values, when the other fields have been adapted for release 0.3 by [`Self::for_rollback`].
+    /// That release drops this field when it changes any of the others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actual: Option<Box<Kept>>,
 }
@@ -46,9 +52,9 @@ pub struct Kept {
 #[non_exhaustive]
 pub struct Seeded {
     pub network: Option<UplinkConfig>,
-    /// `network` is a private static address, and another card has DHCP.
+    /// Whether `network` is a private static address, and another interface uses DHCP.
     pub has_dhcp_beside: bool,
-    /// A read failed, so a seed that seems changed or gone may be neither.
+    /// Whether a seed could not be read, in which case it may only seem changed or removed.
     #[serde(skip)]
     pub is_incomplete: bool,
 }
@@ -59,17 +65,17 @@ impl Seeded {
     }
 }
 
-/// A network of the settings that has failed, or that no peer could confirm and the next boot tries.
+/// A network from the settings that has failed, or that the next boot tries because no peer could confirm it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Next {
     pub network: UplinkConfig,
-    /// Of the settings. Another revision tries again.
+    /// The sequence number of the settings that named it. Newer settings are tried again.
     #[serde(default)]
     pub sequence: u64,
-    /// Since it was set.
+    /// The number of boots since this network became pending.
     pub boots: u32,
     pub failed: bool,
-    /// Why it failed, if that was not at a boot.
+    /// Why its trial failed. This is `None` if it failed at a boot.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
@@ -85,8 +91,8 @@ impl Kept {
         }
     }
 
-    /// A later image supplies only what the node has no value for. That never includes the network: a release built from
-    /// one node's image must not give the others its address.
+    /// Fills in the image's values where the node has none. The network is never taken from a later image,
+    /// since a release built from one node's image must not give that node's address to the others.
     pub fn or_image(self, image: &Self) -> Self {
         Self {
             update_url: self.update_url.or_else(|| image.update_url.clone()),
@@ -105,14 +111,16 @@ impl Kept {
         }
     }
 
-    /// Counts a boot, and returns the network to try in it. Alternating leaves a way in whichever of the two works.
+    /// Counts a boot, and returns the pending network on every other one. Alternating keeps the node
+    /// reachable whichever of the two networks works.
     pub fn count_boot(&mut self) -> Option<UplinkConfig> {
         let next = self.next.as_mut().filter(|next| !next.failed)?;
         next.boots = next.boots.wrapping_add(1);
         (next.boots % 2 == 1).then(|| next.network.clone())
     }
 
-    /// What applies until unlock. An image that asks for NTS is not overruled by a file that anyone can edit.
+    /// Returns the settings that apply until the unlock. If the image requires NTS, the stored time servers
+    /// are ignored, because the boot partition is not authenticated.
     pub fn before_unlock(&self, image: &Config) -> Settings {
         let hold_down = self.hold_down_seconds.map(|seconds| Duration::from_secs(seconds.into()));
         Settings {
@@ -123,7 +131,8 @@ impl Kept {
         }
     }
 
-    /// The volume's copy, with what the next boot needs.
+    /// Returns the copy for the boot partition: these values, plus what the next boot needs before its
+    /// unlock.
     pub fn for_next_boot(&self, running: &UplinkConfig, next: Option<Next>, settings: &Settings) -> Self {
         Self {
             network: running.clone(),
@@ -134,9 +143,10 @@ impl Kept {
         }
     }
 
-    /// The boot partition's copy as it is written. After a rollback, release 0.3 would bring up only the private one of
-    /// two addresses, so it is given DHCP, and the static network as one that failed in this revision of the settings: it
-    /// then tries that only if no peer answers.
+    /// Adapts the boot partition's copy so that release 0.3 stays reachable after a rollback. Given a private
+    /// static address with DHCP on other interfaces, that release would bring up only the private address. It
+    /// is therefore given DHCP, and the static network is marked as failed in these settings, so that it is
+    /// tried only if no peer answers.
     pub fn for_rollback(self, sequence: u64) -> Self {
         let fixed = self.network.clone();
         if !self.beside_dhcp.as_ref().is_some_and(|it| it.has_address_of(&fixed)) {
@@ -152,31 +162,33 @@ impl Kept {
         }
     }
 
-    /// The layer below the owner's settings.
+    /// Returns the network that the node uses when the owner's settings name none.
     pub fn own_network(&self) -> &UplinkConfig {
         self.original.as_ref().unwrap_or(&self.network)
     }
 
-    /// The network that the settings ask for works.
+    /// Records that `network` works, and saves the node's own network if it differs.
     pub fn confirm(&mut self, network: &UplinkConfig) {
         self.original = Some(self.own_network().clone()).filter(|own| own != network);
         self.network = network.clone();
     }
 
-    /// The seed's network if somebody has changed the seed.
+    /// Returns the seed's network if the operator has changed the seed since it was last read.
     pub fn changed_seed(&self, seed: &Seeded) -> Option<UplinkConfig> {
         let is_changed = !seed.is_incomplete && self.seen.as_ref().is_some_and(|seen| seen != seed);
         seed.network.clone().filter(|_| is_changed)
     }
 
-    /// The seed's network if it differs, but perhaps only because this reading or the last understood less.
+    /// Returns the seed's network if it differs from the stored one, but the seed may be unchanged: this read
+    /// was incomplete, or no complete read is on record.
     pub fn doubtful_seed(&self, seed: &Seeded) -> Option<UplinkConfig> {
         let is_doubtful = seed.is_incomplete || self.seen.is_none();
         seed.network.clone().filter(|network| is_doubtful && self.seed.as_ref() != Some(network))
     }
 }
 
-/// `dhcp`, or `203.0.113.7/24 via 203.0.113.1 on eth1, MTU 1400, DNS 9.9.9.9`.
+/// Formats a network, for example as `dhcp` or
+/// `203.0.113.7/24 via 203.0.113.1 on eth1, MTU 1400, DNS 9.9.9.9`.
 pub fn describe_network(network: &UplinkConfig) -> String {
     let address = match &network.mode {
         Mode::Dhcp => "dhcp".into(),

@@ -10,13 +10,13 @@ use crate::describe;
 
 #[derive(Default)]
 pub(super) struct Latest {
-    /// 0 if there are none, or they are lost.
+    /// The statement's sequence number, or 0 if there are no settings or they cannot be read.
     pub sequence: u64,
     pub cluster: String,
     pub settings: Settings,
-    /// What this release does not understand.
+    /// Descriptions of the parts that this release does not understand.
     pub problems: Vec<String>,
-    /// By service. A worker has `None` until it has fetched the values.
+    /// The credentials of each service. On a worker an entry is `None` until its values have been fetched.
     pub credentials: BTreeMap<String, Option<Values>>,
 }
 

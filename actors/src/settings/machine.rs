@@ -1,5 +1,6 @@
-//! Compares the owner's settings with what the node uses, and decides what to publish, try, store and report. Pure.
-//! `keeper` decides for the network and the node's own values, `profile` for one service.
+//! Compares the owner's settings with what the node uses, and decides what to publish, try, store and report.
+//! This module does no I/O. `keeper` decides for the network and the node's own values, and `profile` for one
+//! service.
 //!
 //! ```text
 //! settings ─► valid ─► waiting ─► trial ─► confirmed ─► stored: done
@@ -17,7 +18,7 @@ use super::profile::{Profile, ProfileReport};
 
 #[derive(Clone)]
 pub(super) struct Machine {
-    /// `None` where only profiles follow the settings.
+    /// The network's state, or `None` if the settings apply only to profiles.
     pub keeper: Option<Keeper>,
     pub profiles: Vec<Profile>,
 }
@@ -25,7 +26,7 @@ pub(super) struct Machine {
 /// The actions of one step. Each report is published after its files are written.
 #[derive(Default)]
 pub(super) struct Plan {
-    /// With all layers applied.
+    /// The effective settings for this node.
     pub settings: Option<Settings>,
     pub changes: Changes,
     pub network: Option<NetworkReport>,
@@ -33,8 +34,9 @@ pub(super) struct Plan {
 }
 
 impl Machine {
-    /// Repeating a step changes nothing. Newer settings do not interrupt a trial: it ends on a network or a profile
-    /// that is known to work, and they apply from there.
+    /// Takes in the outcomes of trials and plans the next actions; repeating a step changes nothing. Newer
+    /// settings do not interrupt a trial. They are applied once it has ended on a network or profile that is
+    /// known to work.
     pub fn step(&mut self, latest: &Latest, node_id: &str, is_worker: bool, runs: &Runs) -> Plan {
         let is_running = |trial: &Trial| runs.get(trial).is_some_and(|run| run.outcome.is_none());
         let ended = |trial: &Trial| runs.get(trial).and_then(|run| Some((&run.change, run.outcome.clone()?)));

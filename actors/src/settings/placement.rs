@@ -1,6 +1,6 @@
-//! On which nodes each service runs: on the control plane unless the settings turn it off, on a worker only if they
-//! assign it. A service that no longer runs here is stopped at once and keeps its data, but a member of a Raft group
-//! runs on until `membership` has taken it out.
+//! Decides on which nodes each service runs: on control-plane nodes unless the settings turn it off, and on a
+//! worker only if they assign it. A service that no longer belongs here is stopped at once and keeps its
+//! data, but a member of a Raft group keeps running until `membership` has removed it from the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -28,15 +28,16 @@ pub struct Shipped {
     pub release: Arc<ReleaseProfile>,
 }
 
-/// The services of the release, and the volume with their state.
+/// The services of the running release, and the volume that holds their state.
 pub(super) struct Release {
     policies: Vec<Arc<Policy>>,
-    /// Every service, and why it cannot be turned off.
+    /// For every service, the reason why it cannot be turned off, or `None` if it can.
     pub pinned: BTreeMap<String, Option<String>>,
     volume_root: PathBuf,
 }
 
-/// By their names. The agent uses the service's own for its group.
+/// Returns the names of the secrets that a service needs. A replicated service also needs the secret with its
+/// own name, which the agent uses to manage the group.
 fn secrets(policy: &Policy) -> BTreeSet<String> {
     let own = policy.cluster.membership.as_ref().map(|_| policy.name.as_str());
     policy.secrets().into_iter().chain(own).map(str::to_owned).collect()
@@ -50,12 +51,12 @@ fn is_assigned(settings: &Settings, node_id: &str, policy: &Policy) -> bool {
     settings.assigns(node_id, &policy.name) && !controls_cluster(policy)
 }
 
-/// Whether these settings would run the service on that node as a worker.
+/// Returns whether these settings would run the service on that node as a worker.
 pub(super) fn runs_on_worker(settings: &Settings, node_id: &str, policy: &Policy) -> bool {
     Placement::ON_EVERY_NODE.contains(&policy.name.as_str()) || is_assigned(settings, node_id, policy)
 }
 
-/// A promoted node stays a worker until it has the cluster secret.
+/// Returns whether this node has been promoted, but is still a worker because it lacks the cluster secret.
 pub(super) fn awaits_secret(facts: &Facts) -> bool {
     facts.is_own_role(NodeRole::Worker) && roles::own_appointment(facts) == Some(NodeRole::ControlPlane)
 }
@@ -95,7 +96,8 @@ impl Release {
         }
     }
 
-    /// Starts and stops services. False if the services actor did not take a message.
+    /// Publishes the placement, and starts and stops services to match. Returns false if a message could not
+    /// be sent to the services actor.
     pub fn apply(&self, facts: &Facts, services: &Link<ServicesActor>, settings: &Settings) -> bool {
         let before: Vec<bool> = self.pinned.keys().map(|name| facts.runs_here(name)).collect();
         let forwarded = facts.forwards_only(GATEWAY);
@@ -137,7 +139,7 @@ impl Release {
             format!("cannot run {} on a worker: it uses a secret of the control plane; {next}", policy.name)
         });
         let own = settings.clone().for_node(&node_id, Default::default()).services.0;
-        // Turning off a service before the release that brings it is no mistake.
+        // An unknown service may be turned off, so that the owner can do so before the release that adds it.
         let unknown = own.iter().find(|(name, it)| !self.pinned.contains_key(*name) && it.run != Some(false));
         let unknown = unknown.map(|(name, _)| {
             let next = "change [services] with `orama config apply`, or install the release that has it";

@@ -1,6 +1,6 @@
-//! Decides which profile one service should have. Pure. A new mode or revision is stored only after its trial, so a
-//! power cut boots the previous profile. What is stored is verified again at each boot, against the release and the
-//! signers of that boot.
+//! Decides which profile one service should have. This module does no I/O. A new mode or revision is stored
+//! only after its trial, so after a power cut the previous profile applies. The stored profile is verified
+//! again at each boot, against the running release and its signers.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::facts::Active;
 #[derive(Clone)]
 pub(super) struct Profile {
     shipped: Shipped,
-    /// Why the service cannot be turned off.
+    /// Why the service cannot be turned off, or `None` if it can.
     pinned: Option<String>,
-    /// The profile in use, apart from a trial.
+    /// The profile in use, except while another is on trial.
     pub active: Active,
     stored: Stored,
-    /// The revision that is not tried, and the node on which it failed.
+    /// The sequence number of settings that are not tried here, and the node on which they failed.
     stopped: Option<(u64, Ipv4Addr)>,
 }
 
@@ -40,7 +40,8 @@ impl Shipped {
         Active { policy: Arc::clone(&self.policy), revision: None, credentials: Values::default() }
     }
 
-    /// Also says whether the release has superseded the revision.
+    /// Verifies the wanted profile against the release. Returns it, and whether its revision is ignored
+    /// because it was written for another release's profile.
     fn verify(&self, wanted: &Service, cluster: &str) -> Result<(Active, bool), String> {
         if wanted.mode.is_none() && wanted.profile.is_none() {
             return Ok((self.unrevised(), false));
@@ -61,7 +62,8 @@ impl Profile {
         &self.shipped.policy.name
     }
 
-    /// At unlock. A revision that this release no longer accepts does not take `enforce` with it.
+    /// Activates the stored profile at the unlock. If this release rejects the stored revision, the stored
+    /// mode still applies, so that `enforce` is not lost.
     pub fn load(&mut self, stored: Stored) {
         let mode = Service { mode: stored.confirmed.mode, ..Service::default() };
         let verify = |wanted| self.shipped.verify(wanted, &stored.cluster);
@@ -71,7 +73,8 @@ impl Profile {
         self.stored = stored;
     }
 
-    /// A credential that the service lacks needs no trial, since the service cannot run without it.
+    /// Adopts credentials that the service has no value for yet. They need no trial, since the service cannot
+    /// run without them.
     pub fn take_first_credentials(&mut self, latest: &Latest) {
         let offered = latest.credentials.get(self.name()).cloned().flatten().unwrap_or_default();
         self.set_credentials(self.active.credentials.select(&self.active.policy.credentials(), &offered));
@@ -81,7 +84,7 @@ impl Profile {
         (self.active.credentials, self.stored.credentials) = (values.clone(), values);
     }
 
-    /// The values that these settings give the credentials of `new`.
+    /// Returns the values that these settings give to the credentials of `new`.
     fn credentials_for(new: &Active, latest: &Latest) -> Result<Values, (ProfileChange, Option<String>)> {
         let (names, none) = (new.policy.credentials(), Values::default());
         let values = match latest.credentials.get(&new.policy.name).filter(|_| !names.is_empty()) {
@@ -118,7 +121,7 @@ impl Profile {
         (report, compared.ok().map(|kind| Change { sequence, kind }))
     }
 
-    /// What to try, or else how the service ends up under these settings, and why.
+    /// Returns the change to try. If there is none, `Err` holds the status to report and its reason.
     fn compare(
         &mut self,
         latest: &Latest,
@@ -126,7 +129,7 @@ impl Profile {
         is_worker: bool,
     ) -> Result<Kind, (ProfileChange, Option<String>)> {
         let refused = |why: String| (ProfileChange::Refused, Some(why));
-        // Settings that are lost are no reason to change a profile.
+        // Keep the profile if the settings are missing or unreadable.
         if latest.sequence == 0 {
             return Err((ProfileChange::Done, None));
         }
@@ -140,7 +143,7 @@ impl Profile {
             false => is_turned_off,
         };
         match is_off {
-            // A replica may have to restart before it has left its group.
+            // A replica keeps its credentials, since it may have to restart before it has left its group.
             true if self.shipped.policy.cluster.membership.is_some() => {}
             true => self.set_credentials(Values::default()),
             false => self.take_first_credentials(latest),
@@ -158,7 +161,7 @@ impl Profile {
         if !is_understood || is_new && is_off {
             return Err((ProfileChange::Done, note));
         }
-        // A rollback would start a superseded revision, so it is kept only if it has passed a trial here.
+        // A rollback would activate a superseded revision, so store it only if it has passed a trial here.
         let confirmed = &self.stored.confirmed;
         if superseded && (&wanted.profile, &wanted.base) != (&confirmed.profile, &confirmed.base) {
             (wanted.profile, wanted.base) = (None, None);

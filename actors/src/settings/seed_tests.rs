@@ -1,4 +1,4 @@
-//! Boots of one node whose seed changes, goes away or cannot be read.
+//! Tests the boots of a node whose seed changes, is removed or cannot be read.
 
 use super::*;
 use crate::settings::kept::Kept;
@@ -151,7 +151,7 @@ async fn a_rollback_finds_dhcp_and_then_the_private_address_and_this_release_fin
     let again = again.unlock().await;
     assert!(again.progress() == NetworkChange::Done && again.facts.node().alarms.is_empty());
 
-    // A boot that counts a try writes the file too.
+    // Counting a boot also writes the file, which must stay in the form that release 0.3 needs.
     again.set(2, MOVED).await.tried(Outcome::Alone).await;
     for expected in ["198.51.100.9/24", PRIVATE] {
         assert_eq!(machine.boot_beside(PRIVATE).network, expected);

@@ -1,4 +1,4 @@
-//! Reads and writes what the settings leave on the boot partition and in the volume. Every call blocks.
+//! Reads and writes the settings files on the boot partition and the volume. Every function here blocks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,11 +18,12 @@ use crate::state_file::StateFile;
 use crate::supervise::lock;
 
 pub(super) const KEPT_FILE: &str = "settings.json";
-/// Twice a statement's body, for escapes, and room for a reason.
+/// The size limit of a file: twice a statement's body, to allow for JSON escapes, plus room for a reason.
 const FILE_LIMIT_BYTES: usize = 96 * 1024;
 
 impl Keeper {
-    /// Before the network starts: puts the node's own values into `config`. Whatever fails here, the node boots.
+    /// Loads the node's stored values, and puts the network to use into `config`. Call it before the network
+    /// starts. No failure here prevents the boot.
     pub fn boot(
         partition: Option<&dyn BootPartition>,
         config: &mut Config,
@@ -33,7 +34,8 @@ impl Keeper {
         let (image, say) =
             (Kept::of_image(config), |text: &String| console.line(&format!("settings: {text}")));
         let stored = partition.and_then(|it| read_partition(it).inspect_err(say).ok().flatten());
-        // The first boot after a release that kept nothing. Nothing that grants trust is imported.
+        // On the first boot after a release that stored no values, import them from that release's
+        // configuration. Nothing that grants trust is imported.
         let imported = || {
             let previous = partition?.previous_config().inspect_err(|why| {
                 let next = "check `orama config status`, and set what differs with `orama config apply`";
@@ -54,10 +56,10 @@ impl Keeper {
         if let Some((partition, next)) = partition.zip(kept.next.as_ref().filter(|next| !next.failed))
             && write_partition(partition, &kept.clone().for_rollback(next.sequence)).inspect_err(say).is_err()
         {
-            // A try that is not counted would be repeated at every boot.
+            // The boot could not be counted, so skip the trial, or every boot would repeat it.
             trying = None;
         }
-        // A changed seed restores access.
+        // A changed seed takes precedence, since it is how an operator regains access to a node.
         let changed = kept.changed_seed(seed);
         let doubtful = kept.doubtful_seed(seed).filter(|it| trying.is_none() && *it != kept.network);
         let other_beside_dhcp =
@@ -76,7 +78,8 @@ impl Keeper {
             say(&format!("{source}, {}", describe_network(&running)));
         }
         config.network = running.clone();
-        // The channel decides which signed releases count, so it never comes from the boot partition.
+        // The channel decides which signed releases are accepted, so it is never taken from the
+        // unauthenticated boot partition.
         kept.update_channel.clone_from(&image.update_channel);
         facts.set_settings(kept.before_unlock(config));
         Self {
@@ -99,7 +102,7 @@ fn read_partition(partition: &dyn BootPartition) -> Result<Option<Kept>, String>
     read.map_err(|why| format!("cannot read the kept settings: {why}"))
 }
 
-/// Writes only what differs.
+/// Writes the boot partition's copy, unless it is unchanged.
 pub(super) fn write_partition(partition: &dyn BootPartition, kept: &Kept) -> Result<(), String> {
     if read_partition(partition).is_ok_and(|stored| stored.as_ref() == Some(kept)) {
         return Ok(());
@@ -112,10 +115,11 @@ pub(super) fn profile_file(service: &str) -> String {
     format!("profile-{service}.json")
 }
 
-/// The files in the volume.
+/// The settings files on the volume.
 pub(super) struct Files {
     root: PathBuf,
-    /// Why a file could not be read at unlock. It is never written in this boot, which runs without its content.
+    /// The files that could not be read at the unlock, each with its error. They are never written in this
+    /// boot, since that would overwrite content that was not loaded.
     unread: Mutex<BTreeMap<String, String>>,
 }
 
@@ -124,7 +128,8 @@ impl Files {
         Self { root: root.into(), unread: Mutex::default() }
     }
 
-    /// The default unless the file is sound: the node starts as its image says, and tries the settings again.
+    /// Reads a file, or returns the default if it is missing, damaged or unreadable. The node then starts
+    /// with its image's values, and tries the settings again.
     pub fn load<T: Serialize + DeserializeOwned + Default>(&self, name: &str) -> T {
         let read = file(name).read(&self.root).inspect_err(|error| {
             lock(&self.unread)
@@ -133,7 +138,7 @@ impl Files {
         read.ok().flatten().unwrap_or_default()
     }
 
-    /// Writes only what differs.
+    /// Writes a file, unless it is unchanged.
     pub fn write<T>(&self, name: &str, value: &T) -> Result<(), String>
     where
         T: Serialize + DeserializeOwned + Default + PartialEq,

@@ -1,4 +1,5 @@
-//! Boots of one node with different images. The settings actor is real; the test plays the trials actor.
+//! Tests the boots of one node with different images. The settings actor is real, and the test stands in for
+//! the trials actor.
 
 use std::fs;
 use std::path::PathBuf;
@@ -70,7 +71,7 @@ fn fixed(address: &str) -> orama_config::network::UplinkConfig {
 }
 
 impl Machine {
-    /// As 5761bc7 leaves a node that uses DHCP.
+    /// Returns a DHCP node as an earlier release left it, without any record of its seed.
     fn of_earlier_release() -> Self {
         let (machine, kept) = (Self::new(), br#"{"network":{}}"#);
         machine.partition.write(kept).unwrap();
@@ -95,12 +96,12 @@ impl Machine {
         self.boot_seeded(image, None)
     }
 
-    /// With a seed that names this static address.
+    /// Boots with a seed that names this static address.
     fn boot_seeded(&self, image: &str, address: Option<&str>) -> Boot {
         self.boot_with(image, &Seeded { network: address.map(fixed), ..Seeded::default() })
     }
 
-    /// With a drive that has this static address, and DHCP on another card.
+    /// Boots with a config drive that names this static address, and DHCP on another interface.
     fn boot_beside(&self, address: &str) -> Boot {
         self.boot_with(
             "",
@@ -131,7 +132,7 @@ impl Machine {
     }
 }
 
-/// The power fails.
+/// Dropping a boot simulates a power cut.
 impl Drop for Boot {
     fn drop(&mut self) {
         self.facts.set_volume_ready(false);
@@ -146,7 +147,7 @@ impl Boot {
         self.reconcile().await
     }
 
-    /// Twice, so that the actor is idle afterwards.
+    /// Reconciles twice, so that the actor is idle afterwards.
     async fn reconcile(self) -> Self {
         for _ in 0..2 {
             self.actor.ask(Reconcile).await.unwrap();
@@ -168,7 +169,7 @@ impl Boot {
         self.runs.send_replace([(Trial::Network, Run { change, outcome })].into());
     }
 
-    /// Ends the trial of the pending network.
+    /// Ends the trial of the pending network with this outcome.
     async fn tried(self, outcome: Outcome) -> Self {
         self.run(self.pending().expect("a network to try"), Some(outcome));
         let node = self.reconcile().await;
@@ -253,7 +254,7 @@ async fn a_power_cut_at_any_step_of_a_change_boots_a_network_that_has_worked() {
     let in_trial = machine.boot(STATIC).unlock().await;
     assert_eq!((in_trial.network.as_str(), in_trial.progress()), ("203.0.113.7/24", NetworkChange::Pending));
 
-    // Between the write to the volume and that to the boot partition.
+    // Simulate a power cut after the write to the volume, but before the write to the boot partition.
     let before = machine.partition.read().unwrap().unwrap();
     in_trial.tried(Outcome::Confirmed).await;
     machine.partition.write(&before).unwrap();
@@ -389,7 +390,7 @@ async fn a_file_that_cannot_be_read_at_unlock_is_reported_and_not_overwritten() 
     let machine = Machine::new();
     let file = machine.boot(&format!("{STATIC}{OWN_UPDATES}")).unlock().await.file.clone();
     let (stored, aside) = (fs::read(&file).unwrap(), file.with_extension("aside"));
-    // A link is not followed, so it stands in for a read error.
+    // Symbolic links are not followed, so this one causes a read error.
     fs::rename(&file, &aside).unwrap();
     std::os::unix::fs::symlink(&aside, &file).unwrap();
     *lock(&machine.partition.file) = None;

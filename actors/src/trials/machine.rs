@@ -1,5 +1,5 @@
-//! One network or profile trial, from its turn to its outcome: `step(event, now) -> actions`. Pure.
-//! Only what this node observes after the switch confirms a change.
+//! One network or profile trial, from waiting for its turn to its outcome, as a pure function
+//! `step(event, now) -> actions`. Only what this node observes after the switch can confirm a change.
 //!
 //! ```text
 //! Waiting ─ network ─► Baseline ─► Connecting ─ the same peers answer ─► confirmed
@@ -22,31 +22,33 @@ use super::turn::{Decision, PAUSES, Stage, Survey, TurnMachine};
 use crate::facts::Active;
 use crate::settings::{Change, Kind, Outcome};
 
-/// Trial limits for a service whose profile lets it take any time to become ready.
+/// How many trial limits a service gets to become ready if its profile sets no bound on that.
 const WAITING_LIMITS: u32 = 5;
-/// A profile that has passed on so many other nodes is watched for only a part of the limit. One could be lying.
+/// Once a profile has passed on this many other nodes, it is watched for only 1/`PROVEN_SHARE` of the trial
+/// limit. One node is not enough, as it could be lying.
 const WITNESSES: usize = 2;
 const PROVEN_SHARE: u32 = 6;
 
-/// The largest ping that each member of the mesh echoes; 0 for none.
+/// The size of the largest ping that each mesh member answered, or 0 if it answered none.
 type Echoes = BTreeMap<Ipv4Addr, u32>;
 
 pub(super) enum Event {
     Polled(Survey),
-    /// `None`: the uplink has no address.
+    /// The result of pinging the peers, or `None` if the uplink has no address.
     Pinged(Option<Echoes>),
-    /// The service's status while the node is running, and the first call that the sandbox blocked in this run.
+    /// The service's status, or `None` unless the node is running, and the first system call that the sandbox
+    /// blocked in this run.
     Checked(Option<Box<ServiceStatus>>, Option<String>),
 }
 
-/// Each step ends with one that yields the next event, or with `End`.
+/// What the actor must do. The last action of each step either produces the next event or is `End`.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Show(Turn),
-    /// From here on newer settings do not cancel the trial.
+    /// Records that the trial has begun, after which newer settings do not cancel it.
     Begin,
     Apply,
-    /// With the reason.
+    /// Switches back to the old network or profile, for this reason.
     Revert(String),
     Poll(Duration, Stage),
     Ping(Duration),
@@ -57,13 +59,13 @@ pub(super) enum Action {
 enum State {
     Waiting(TurnMachine),
     Baseline,
-    /// `failure` is set on the way back to the old network.
+    /// Waits for the peers in `needed` to answer. `failure` is set after switching back to the old network.
     Connecting {
         needed: Echoes,
         deadline: Instant,
         failure: Option<Outcome>,
     },
-    /// `pid` and `restarts` are those before the trial.
+    /// Watches the service with its new profile. `pid` and `restarts` are the values from before the trial.
     Soaking {
         pid: Option<u32>,
         restarts: u32,
@@ -87,7 +89,7 @@ impl Machine {
         (Self { change, limit, state }, vec![poll])
     }
 
-    /// For a trial that an earlier generation of the actor began. Without an outcome it is undone.
+    /// Resumes a trial that began before the actor was restarted. A trial without an outcome is reverted.
     pub fn resume(
         change: Change,
         outcome: Option<Outcome>,
@@ -121,7 +123,7 @@ impl Machine {
             }
             (Decision::Advance(stage), _) => vec![Action::Poll(Duration::ZERO, stage)],
             (Decision::Stop(node), _) => vec![Action::End(Outcome::Stopped(node))],
-            // The pause lets the gateway's reply reach the operator.
+            // The pause lets the gateway's reply reach the operator before the network changes.
             (Decision::Begin, Kind::Network { .. }) => {
                 self.state = State::Baseline;
                 vec![Action::Begin, Action::Ping(pause)]
@@ -136,7 +138,7 @@ impl Machine {
         }
     }
 
-    /// How long the service must stay healthy here.
+    /// Returns how long the service must stay healthy on this node.
     fn soak(&self, survey: &Survey, new: &Active) -> Duration {
         let has_passed = |PeerState { profile, healthy }: &&PeerState| {
             let is_same = profile.revision == new.revision && profile.mode == new.mode();
@@ -179,7 +181,8 @@ impl Machine {
         if needed.is_empty() {
             return vec![Action::End(Outcome::Alone)];
         }
-        // Otherwise packets as large as before must pass: a wrong MTU loses only the large ones.
+        // If the MTU is being lowered, any reply will do. Otherwise packets as large as before must pass,
+        // because a wrong MTU drops only large ones.
         if let Kind::Network { old, new, .. } = &self.change.kind
             && new.mtu.unwrap_or(u16::MAX) < old.mtu.unwrap_or(u16::MAX)
         {
@@ -202,9 +205,10 @@ impl Machine {
             return self.revert(Outcome::Interrupted, Echoes::new(), now);
         };
         let crash = status.last_restart.filter(|restart| status.restarts > *restarts && !restart.requested);
-        // What the old process is refused while it stops says nothing about the new profile.
+        // Only the new process counts. A call refused while the old one stops says nothing about the new
+        // profile.
         let is_new = status.pid.is_some() && status.pid != *pid;
-        // A job is healthy without a process once a run has succeeded, and only that counts for it.
+        // A job counts as started only once a run has succeeded, when it is healthy without a process.
         let is_job = matches!(&self.change.kind, Kind::Profile { new, .. } if new.policy.job().is_some());
         let is_new =
             if is_job { status.healthy && status.pid.is_none() || healthy_since.is_some() } else { is_new };
@@ -235,7 +239,7 @@ impl Machine {
     }
 }
 
-/// Why the peers do not answer as well as `needed`.
+/// Returns why the peers answer worse than `needed` requires, or `None` if they all answer well enough.
 fn unreached(needed: &Echoes, echoes: Option<Echoes>) -> Option<String> {
     let Some(echoes) = echoes else { return Some("the interface got no address".into()) };
     needed.iter().find_map(|(peer, least)| match echoes.get(peer).copied().unwrap_or(0) {

@@ -31,7 +31,7 @@ fn status(healthy: bool, pid: u32, voters: Vec<String>) -> ServiceStatus {
     serde_json::from_value(status).unwrap()
 }
 
-/// At revision 7, where `app` is enforced.
+/// Returns the reply of a peer whose settings have sequence number 7, which enforces `app`.
 fn peer(network: NetworkChange, change: ProfileChange, healthy: bool) -> Option<Peer> {
     let profile = ProfileInUse { sequence: 7, change, mode: "enforce".into(), ..ProfileInUse::default() };
     let services = [("app".into(), PeerState { profile, healthy })].into();
@@ -42,7 +42,8 @@ fn idle() -> Option<Peer> {
     peer(Done, ProfileChange::Done, true)
 }
 
-/// Nodes 1, 2 and so on, without `own`. All are voters of `app`.
+/// Returns node `own`'s survey, in which `others` are nodes 1, 2 and so on, skipping `own`. All are voters of
+/// `app`.
 fn survey(own: u8, others: &[Option<Peer>]) -> Survey {
     let peers: BTreeMap<_, _> = (1..).filter(|it| *it != own).map(node).zip(others.iter().cloned()).collect();
     let voters = peers.keys().copied().chain([node(own)]).map(node_id).collect();
@@ -56,7 +57,8 @@ fn survey(own: u8, others: &[Option<Peer>]) -> Survey {
     }
 }
 
-/// After how many whole limits the turn ends, and with which stopping node. `None`: it still waits after two hours.
+/// Returns how many whole trial limits the node waits, and the node that stopped the trial, if one did.
+/// Returns `None` if it is still waiting after two hours.
 fn turn(trial: Trial, mut survey: impl FnMut(Duration) -> Survey) -> Option<(u64, Option<Ipv4Addr>)> {
     let (mut machine, start, mut waited) =
         (TurnMachine::new(trial, 7, LIMIT), orama_runtime::now(), Duration::ZERO);
@@ -89,10 +91,11 @@ fn how_long_the_second_of_three_nodes_waits() {
         (Trial::Network, [network(Stopped), network(Reverted)], stopped(3)),
         (Trial::Network, [network(Stopped), idle()], stopped(1)),
         (Trial::Network, [idle(), profile(P::Reverted)], after(0)),
-        // Each kind waits for the other.
+        // Network and profile trials wait for each other.
         (Trial::Network, [idle(), profile(P::Trying)], after(30)),
         (app(), [idle(), network(Pending)], after(30)),
-        // A network may be what repairs the quorum; a profile can be applied to the unhealthy voter alone.
+        // A network change may be what repairs the quorum, so its wait is bounded. A profile waits for ever,
+        // since it can be applied to the unhealthy voter alone.
         (Trial::Network, [idle(), unhealthy.clone()], after(10)),
         (Trial::Network, [idle(), None], after(10)),
         (Trial::Network, [None, idle()], after(13)),
@@ -152,7 +155,7 @@ fn a_voter_is_disrupted_only_if_a_majority_stays() {
         ("", true, "BCDEfg", Some("f")),
     ] {
         let status = status(healthy, 1, voters.chars().map(String::from).collect());
-        // Capitals are healthy.
+        // An upper-case letter is a healthy node.
         let answers = others.chars().map(|it| (it.to_lowercase().to_string(), it.is_uppercase())).collect();
         assert_eq!(needed_by_quorum("a", &status, &answers).as_deref(), needed, "{voters:?} {others}");
     }
@@ -177,7 +180,7 @@ proptest! {
         prop_assert!(matches!(ended, Some((..=60, None))), "{ended:?}");
     }
 
-    /// Each node wants one kind of trial. A poll's replies may be old by the time that its node decides.
+    /// Each node wants one kind of trial. A poll's replies may be stale by the time its node acts on them.
     #[test]
     fn no_two_nodes_are_on_trial_at_once_and_all_get_their_turn(
         wants_network in prop::collection::vec(any::<bool>(), 2..6),
@@ -209,8 +212,8 @@ proptest! {
     }
 }
 
-/// Runs a trial on node 3 in virtual time. `observe` gets whether the change is applied, and the time.
-/// Returns the outcome, the number of switches and the seconds taken.
+/// Runs a trial on node 3 in virtual time. `observe` is given whether the change is applied, and the elapsed
+/// seconds. Returns the outcome, the number of switches and the seconds taken.
 fn run(kind: Kind, others: &[Option<Peer>], observe: impl Fn(bool, u64) -> Event) -> (Outcome, u8, u64) {
     let (mut machine, mut actions) = Machine::start(Change { sequence: 7, kind }, LIMIT);
     let (start, mut elapsed, mut switches) = (orama_runtime::now(), Duration::ZERO, 0);

@@ -1,4 +1,5 @@
-//! Asks the other nodes how far they are. The routes are those of earlier releases, so a mixed cluster takes turns too.
+//! Asks the other nodes for the progress of their trials. It uses the same routes as earlier releases, so the
+//! nodes of a mixed cluster take turns too.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -13,23 +14,24 @@ use super::turn::Peer;
 use crate::facts::Facts;
 use crate::peers::request;
 
-/// For all requests of one poll to one node, so that a slow node cannot make the others' replies stale.
+/// The timeout for all requests to one node in a poll, so that a slow node cannot make the others' replies
+/// stale.
 const POLL_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub enum Answer<T = PeerState> {
     Silent,
-    /// Its release lacks the service or the route.
+    /// The peer's release lacks the service or the route.
     Absent,
     At(T),
 }
 
-/// The other nodes.
+/// Queries the other nodes about their trials.
 pub trait Peers {
-    /// `None` until they are known.
+    /// Returns the other nodes' addresses, or `None` until they are known.
     fn others(&self) -> Option<Vec<Ipv4Addr>>;
     fn ask(&self, node: Ipv4Addr, service: &str) -> impl Future<Output = Answer>;
-    /// `At(None)`: it has not read its settings yet.
+    /// Asks a node for its network's progress. `At(None)` means that it has not read its settings yet.
     fn ask_network(&self, _node: Ipv4Addr) -> impl Future<Output = Answer<Option<Progress>>> {
         async { Answer::Absent }
     }
@@ -39,7 +41,8 @@ pub struct MeshPeers(pub Facts);
 
 impl Peers for MeshPeers {
     fn others(&self) -> Option<Vec<Ipv4Addr>> {
-        // Until custody has read the header, the node knows no others and would take itself for the first.
+        // Until the custody actor has read the header, this node knows no others and would assume that it
+        // goes first.
         self.0.custody()?;
         let node = self.0.node();
         let stay = node.members.iter().filter(|it| it.is_node && !node.departed.contains_key(&it.node_id));
@@ -69,7 +72,7 @@ impl<T> Answer<T> {
     }
 }
 
-/// Asks all nodes at once, each on one connection at a time, about its network and these services.
+/// Asks all nodes in parallel about their network and these services, with one request at a time per node.
 pub(super) async fn poll(
     peers: &impl Peers,
     services: &[String],

@@ -1,6 +1,7 @@
-//! The trial of a freshly installed release: gathers the evidence that `machine` judges, and changes the boot entry.
-//! Once the node has been healthy for a minute, its boots are no longer counted. A node that does not become healthy in
-//! time reboots, and after three such boots the boot loader takes the previous release.
+//! The trial of a newly installed release. This module gathers the evidence that `machine` judges, and
+//! updates the boot entry. Once the node has been healthy for a minute, the boot counter is removed. A node
+//! that does not become healthy in time reboots, and after three such boots the boot loader rolls back to the
+//! previous release.
 
 mod machine;
 
@@ -22,19 +23,20 @@ use crate::supervise::Link;
 use crate::update::{GetExcused, TrialPassed, UpdateActor, readiness};
 use crate::wg::{GetWireguard, WgActor};
 
-/// Boots in which a wait costs no try: a node that waits in vain, and is switched off and on, rolls back in the end.
+/// The number of boots in which a long wait does not use up a try. The bound ensures that a node that waits
+/// in vain, and is power-cycled repeatedly, rolls back in the end.
 const FREE_BOOTS: u32 = 8;
 
 /// The boot entry of the release on trial, and the machine that it has booted.
 pub trait BootEntry: Send + Sync {
     fn name(&self) -> &str;
-    /// With this one.
+    /// Returns how often the release has booted, including this boot.
     fn boots(&self) -> u32;
-    /// Blocks. Repeating it is harmless.
+    /// Updates the entry's boot counter. This function blocks, and repeating it is harmless.
     fn count(&self, count: Count) -> Result<(), String>;
-    /// Whether another entry would boot once the tries are used up. Blocks.
+    /// Returns whether another entry would boot once the tries are used up. This function blocks.
     fn has_other(&self) -> Result<bool, String>;
-    /// Whether the link is known to carry packets both ways, given that it has an address.
+    /// Returns whether the uplink is known to carry packets both ways, assuming that it has an address.
     fn has_link(&self) -> bool;
     /// Begins an orderly reboot.
     fn reboot(&self, why: String) -> Result<(), String>;
@@ -53,12 +55,14 @@ pub struct ReleaseTrial {
     update: Link<UpdateActor>,
     wg: Link<WgActor>,
     pause: Duration,
-    /// Outlives the actor, so a panic gives an unhealthy release no more time. `None` once the trial has ended.
+    /// The trial's state, or `None` once it has ended. It survives a restart of the actor, so a panic gives
+    /// an unhealthy release no extra time.
     judge: Cell<Option<Judge>>,
 }
 
 impl ReleaseTrial {
-    /// `limit` is how long the node may be unhealthy. Each `pause` counts as [`RELEASE_CHECK`].
+    /// `limit` is how long the node may be unhealthy. `pause` is the real time between checks, and each check
+    /// counts as [`RELEASE_CHECK`].
     pub fn new(
         entry: Arc<dyn BootEntry>,
         update: Link<UpdateActor>,
@@ -83,7 +87,7 @@ impl ReleaseTrial {
                 Some(verdict) => self.execute(verdict, &why).await,
                 None => false,
             };
-            // Only now, so that a verdict is repeated if a panic interrupts it.
+            // Store the state only now, so that a verdict is repeated if a panic interrupts it.
             self.judge.set((!has_ended).then_some(judge));
         }
     }
@@ -103,7 +107,7 @@ impl ReleaseTrial {
         Evidence { phase: node.phase, reason: node.reason, network, services, excused, elsewhere }
     }
 
-    /// Returns whether the trial has ended.
+    /// Acts on the verdict, and returns whether the trial has ended.
     async fn execute(&self, verdict: Verdict, why: &str) -> bool {
         let name = self.entry.name();
         match verdict {
@@ -117,7 +121,8 @@ impl ReleaseTrial {
                 self.count(Count::AsTry).await;
                 false
             }
-            // Until it succeeds: a node that stays on trial takes no further release.
+            // A failed write is retried at the next check, since a node that stays on trial accepts no
+            // further release.
             Verdict::Good => {
                 let is_good = self.count(Count::Good).await;
                 if is_good {
@@ -135,7 +140,7 @@ impl ReleaseTrial {
         }
     }
 
-    /// False if the entry is counted as before.
+    /// Updates the boot counter, and returns false if that failed.
     async fn count(&self, count: Count) -> bool {
         let (name, counted) = (self.entry.name(), self.on_disk(move |entry| entry.count(count)).await);
         counted
@@ -159,7 +164,7 @@ fn judged_services(facts: &Facts) -> BTreeMap<String, Serving> {
     services.map(|(name, service)| (name, Serving::of(&service))).collect()
 }
 
-/// Whether every service is stopped, in which case the trial cannot show that the release works.
+/// Returns whether every service is stopped, in which case the trial cannot show that the release works.
 fn is_all_stopped(facts: &Facts) -> bool {
     facts.node().phase == Phase::Running && !facts.services().is_empty() && judged_services(facts).is_empty()
 }

@@ -1,5 +1,5 @@
-//! Network trials with both real actors, on nodes that ask each other directly. Profile trials need real services, and
-//! are in `service/revision_tests.rs`.
+//! Tests network trials with the real settings and trials actors, on nodes that read each other's state
+//! directly. Profile trials need real services, and are tested in `service/revision_tests.rs`.
 
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::settings::{Keeper, Shipped};
 use crate::supervise::{INTENSITY, RestartBook, supervise};
 
 const SHORT: Duration = Duration::from_millis(300);
-/// A trial that does not end by itself before the test has failed.
+/// A trial limit so long that the test times out before it expires.
 const LONG: Duration = Duration::from_secs(40);
 
 pub(crate) struct Quiet;
@@ -30,7 +30,7 @@ impl Console for Quiet {
     fn line(&self, _: &str) {}
 }
 
-/// Panics if true.
+/// Makes the actor panic if the flag is true, and otherwise only checks that it replies.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(crate) struct Panic(bool);
@@ -51,14 +51,14 @@ impl<P: Peers + 'static> Handler<Panic> for TrialsActor<P> {
     }
 }
 
-/// Returns when the next generation answers.
+/// Makes the actor panic, and returns once the restarted actor replies.
 pub(crate) async fn panic_once<A: Actor<Context = Context<A>> + Handler<Panic>>(link: &Link<A>) {
     link.ask(Panic(true)).await.unwrap_err();
     until("the actor restarts", || link.tell(Panic(false)).is_ok()).await;
     link.ask(Panic(false)).await.unwrap();
 }
 
-/// Both actors under supervision.
+/// The settings and trials actors, running under supervision.
 pub(crate) struct Running<P: Peers + 'static = MeshPeers> {
     pub setup: Rc<Setup<P>>,
     pub panics: RestartBook,
@@ -110,11 +110,11 @@ impl<P: Peers + 'static> Running<P> {
     }
 }
 
-/// Networks are told apart by the name of their interface. No peer answers on `bad`.
+/// A fake uplink that identifies a network by its interface name. No peer answers on `bad`.
 #[derive(Default)]
 struct Card {
     switches: RefCell<Vec<String>>,
-    /// Holds back the address on any new network.
+    /// While this is set, a new network gets no address.
     is_slow: Cell<bool>,
 }
 

@@ -1,7 +1,8 @@
-//! When this node may begin a network or profile trial. Pure. Nodes go in the order of their mesh addresses, networks
-//! before profiles, and ask each other because the gateway may be on the node that is cut off. Each announces its trial
-//! and then asks again, so two that reach each other never disrupt the same service at once.
-//! Replies are hints: one peer can delay a trial for a bounded time or stop it, but each node judges its own.
+//! Decides when this node may begin a network or profile trial, without I/O. Nodes go in the order of their
+//! mesh addresses, and networks go before profiles. They ask each other directly, because the gateway may be
+//! on the node that a trial cuts off. Each announces its trial and then polls again, so two nodes that reach
+//! each other never disrupt the same service at once. Replies are only hints: one peer can stop a trial or
+//! delay it for a bounded time, but each node judges its own trial.
 //!
 //! ```text
 //! Queued ─ lower nodes are done ─► Next ─ no other trial, quorum holds ─► Announced ─ still so ─► begin
@@ -21,36 +22,41 @@ use orama_protocol::trials::{PeerState, Trial};
 
 use crate::lifecycle::machine::Phase;
 
-/// A node that is unreachable for this many trial limits is down, and not cut off by a trial of its own.
+/// After this many trial limits, an unreachable node is assumed to be down rather than cut off by its own
+/// trial.
 const UNREACHABLE_LIMITS: u32 = 3;
-/// Trial limits after which a node that stays ahead, or on trial, is passed over. Longer than any honest trial.
+/// After this many trial limits, a node that is still ahead in the queue or on trial is no longer waited for.
+/// This is longer than any honest trial.
 const PEER_LIMITS: u32 = 30;
-/// Trial limits after which a network is tried at the cost of a quorum: the change may be what repairs the cluster.
+/// After this many trial limits, a network is tried even if that costs a quorum, since the change may be what
+/// repairs the cluster.
 const QUORUM_LIMITS: u32 = 10;
-/// A voter announces its trial for this fraction of the trial limit, which is 20 s on a real node. The
-/// gateway sends a command at most 18 s after it has asked for the trials.
+/// A voter announces its trial for the trial limit divided by this, which is 20 s on a real node. That covers
+/// the gateway, which sends a disruptive command at most 18 s after it has checked for trials.
 const NOTICE_DIVISOR: u32 = 3;
-/// Pauses between two polls in one trial limit.
+/// The number of polls per trial limit.
 pub(super) const PAUSES: u32 = 60;
 
-/// What another node replied.
+/// Another node's reply to a poll.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
-    /// `None`: its release has no trials. `Some(None)`: it has not read its settings yet.
+    /// The progress of its network change. `None` means that its release has no trials, and `Some(None)` that
+    /// it has not read its settings yet.
     pub network: Option<Option<Progress>>,
-    /// Those that it was asked about, and has.
+    /// The state of each service that the peer was asked about and has.
     pub services: BTreeMap<String, PeerState>,
 }
 
 /// The result of one poll, and this node's state at its end.
 pub(super) struct Survey {
     pub own: Ipv4Addr,
-    /// `None` until the other nodes are known. A node without a reply is unreachable.
+    /// Each other node's reply, or `None` for an unreachable node. The whole field is `None` until the nodes
+    /// are known.
     pub peers: Option<BTreeMap<Ipv4Addr, Option<Peer>>>,
     pub phase: Phase,
     pub trials: Vec<Trial>,
     pub services: BTreeMap<String, ServiceStatus>,
-    /// By replicated service, the other nodes that run it.
+    /// For each replicated service, the other nodes that run it.
     pub groups: BTreeMap<String, Vec<Ipv4Addr>>,
 }
 
@@ -63,15 +69,15 @@ pub(super) enum Stage {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// Poll again after this pause.
+    /// Wait for this reason, and poll again after the pause.
     Wait(String, Duration),
-    /// Poll again, in this stage.
+    /// Move to this stage, and poll again.
     Advance(Stage),
     Begin,
     Stop(Ipv4Addr),
 }
 
-/// A reason to wait that counts only for a limited time.
+/// A reason to wait that is honoured only for a limited time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Delay {
     Trying(Ipv4Addr),
@@ -85,9 +91,10 @@ pub(super) struct TurnMachine {
     limit: Duration,
     pub stage: Stage,
     unreachable_since: BTreeMap<Ipv4Addr, Instant>,
-    /// The nodes whose last reply showed a trial that excludes this one.
+    /// The nodes whose last reply showed a trial that must not overlap with this one.
     trying: BTreeSet<Ipv4Addr>,
-    /// Time counts only against the first delay, so a node in the queue is not blamed for those ahead of it.
+    /// The time spent waiting for each delay. Only the first delay is charged, so a node in the queue is not
+    /// blamed for those ahead of it.
     spent: BTreeMap<Delay, Duration>,
     charged: Option<(Delay, Instant)>,
 }
@@ -106,7 +113,7 @@ impl TurnMachine {
         let Some(peers) = &survey.peers else {
             return Decision::Wait("the other nodes are not known yet".into(), pause);
         };
-        // The node that reverted is named before those that it stopped.
+        // Look for `Reverted` first, so that the node where the change failed is named if possible.
         for failed in [ProfileChange::Reverted, ProfileChange::Stopped] {
             let has_failed = |peer: &Peer| self.progress(peer) == Some(failed);
             if let Some((node, _)) = peers.iter().find(|(_, peer)| peer.as_ref().is_some_and(has_failed)) {
@@ -129,12 +136,12 @@ impl TurnMachine {
         let is_queued = delays.iter().any(|(delay, _)| matches!(delay, Delay::Ahead(_)));
         self.stage = if is_queued { Stage::Queued } else { Stage::Next };
         self.charged = delay.map(|delay| (delay, now));
-        // The more nodes are ahead, the less often: all later ones ask them too.
+        // Poll less often the more nodes are ahead, since every waiting node polls them.
         Decision::Wait(why, pause * delays.len().max(1) as u32)
     }
 
-    /// How long the trial stays announced before the last poll. That poll then sees every node that the
-    /// gateway took down without knowing of this trial.
+    /// Returns how long the trial must stay announced before the last poll. That poll then sees every node
+    /// that the gateway took down without knowing of this trial.
     pub fn notice(&self, survey: &Survey) -> Duration {
         let own = node_id(survey.own);
         let may_vote = |status: &ServiceStatus| status.voters.is_empty() || status.voters.contains(&own);
@@ -146,7 +153,8 @@ impl TurnMachine {
         if costs_a_vote { self.limit / NOTICE_DIVISOR } else { Duration::ZERO }
     }
 
-    /// How far a peer is with this change, in the terms of a profile. `None`: it is at another revision.
+    /// Returns a peer's progress with this change, as a [`ProfileChange`] even for a network. Returns `None`
+    /// if the peer is at another revision of the settings.
     fn progress(&self, peer: &Peer) -> Option<ProfileChange> {
         let (sequence, change) = match self.trial.service() {
             Some(service) => match peer.services.get(service) {
@@ -166,7 +174,7 @@ impl TurnMachine {
         (sequence == self.sequence).then_some(change)
     }
 
-    /// The nodes to wait for, those on trial first.
+    /// Returns the nodes to wait for, those on trial first.
     fn delays(
         &mut self,
         own: Ipv4Addr,
@@ -182,7 +190,8 @@ impl TurnMachine {
                 self.trying.extend(is_trying.then_some(node));
                 let is_past =
                     matches!(self.progress(peer), Some(ProfileChange::Done | ProfileChange::Refused));
-                // Older releases do not say when a pending network is on trial.
+                // Older releases do not report when a network is on trial, so a profile waits for any pending
+                // network.
                 let changes_network =
                     peer.network.flatten().is_some_and(|at| at.network == NetworkChange::Pending);
                 node < own && !is_past || changes_network && self.trial != Trial::Network
@@ -205,7 +214,8 @@ impl TurnMachine {
         self.spent.get(&delay).is_none_or(|spent| *spent < limits * self.limit)
     }
 
-    /// What keeps the trial from beginning, other than the order of the nodes, and the delay that it counts as.
+    /// Returns what, besides the order of the nodes, keeps the trial from beginning, and the [`Delay`] to
+    /// charge the wait to.
     fn obstacle(
         &self,
         survey: &Survey,
@@ -216,7 +226,8 @@ impl TurnMachine {
             return (Some(format!("the node is {}", other.doing())), None);
         }
         let loses_quorum = |(service, nodes): (&String, &Vec<Ipv4Addr>)| {
-            // A peer without the service's state was not asked, or is too old to tell.
+            // A peer's reply lacks the service if the peer was not asked, or its release cannot report it. A
+            // network trial then assumes that it is healthy.
             let is_healthy = |peer: &Peer| peer.services.get(service).map_or(is_network, |it| it.healthy);
             let health =
                 |node: &Ipv4Addr| Some((node_id(*node), peers.get(node)?.as_ref().is_some_and(is_healthy)));
@@ -239,13 +250,14 @@ impl TurnMachine {
     }
 }
 
-/// By an operator, a backup or a shutdown, none of which a trial may undo.
+/// Returns whether an operator, a backup or a shutdown has stopped the service. A trial must not undo that.
 pub(super) fn is_stopped(status: &ServiceStatus) -> bool {
     matches!(status.state, ServiceState::Stopping | ServiceState::Stopped)
 }
 
-/// A voter that must be healthy before this node disrupts its own. As in the gateway's disruption budget, one or two
-/// voters cannot keep a quorum through a restart, and a group that serves nowhere has none to lose.
+/// Returns a voter that must become healthy before this node may disrupt its own replica, if there is one. As
+/// in the gateway's disruption budget, there is no wait with one or two voters, which cannot keep a quorum
+/// through a restart, or if no replica is serving, when there is no quorum to lose.
 pub(super) fn needed_by_quorum(
     own: &str,
     status: &ServiceStatus,

@@ -1,5 +1,6 @@
-//! Judges a release on trial. Pure. Waiting for other nodes or for the owner proves nothing about the release and costs
-//! it no try. But a broken release can look the same, so only the wait for the owner on a working network has no limit.
+//! Judges a release on trial, without I/O. Waiting for other nodes or for the owner proves nothing about the
+//! release, and does not use up a boot try. But a broken release can look like waiting, so only the wait for
+//! the owner on a working network is unlimited.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,19 +11,23 @@ use orama_protocol::update::{Serving, is_cluster_wide};
 use crate::lifecycle::machine::Phase;
 use crate::update::Excused;
 
-/// Between two checks. All times below are counted in checks, so a step of the clock changes nothing.
+/// The interval between two checks. All durations below are measured by counting checks, so a clock step does
+/// not affect them.
 pub const RELEASE_CHECK: Duration = Duration::from_secs(5);
-/// How long the node must have been healthy without a break.
+/// How long the node must be healthy without interruption for the release to pass.
 const PROBATION: Duration = Duration::from_secs(60);
-/// Every boot waits for its key for a moment; only a wait this long returns the try.
+/// How long the node must wait before this boot stops counting as a try. Every boot waits briefly for its
+/// key.
 const LONG_WAIT: Duration = Duration::from_secs(30);
-/// For other nodes. The previous release can wait just as well.
+/// How long the node may wait for other nodes before the trial fails. The previous release can wait just as
+/// well.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Health {
     Healthy,
-    /// For their shares of its key, for their quorum, or for any sign that the network works.
+    /// The node waits for other nodes: for shares of its key, for a quorum, or for any sign that the network
+    /// works.
     WaitsForNodes,
     WaitsForOwner,
     Unhealthy,
@@ -32,12 +37,12 @@ pub(super) enum Health {
 pub(super) enum Network {
     /// The uplink has had no address in this boot.
     Down,
-    /// It has an address, but nothing that should answer has.
+    /// The uplink has an address, but no peer or router that should answer has done so.
     Unanswered,
     Working,
 }
 
-/// What the node shows at one check.
+/// The node's state at one check.
 pub(super) struct Evidence {
     pub phase: Phase,
     pub reason: String,
@@ -48,7 +53,7 @@ pub(super) struct Evidence {
     pub elsewhere: BTreeMap<String, Vec<Serving>>,
 }
 
-/// What the node has shown since it booted.
+/// How long the node has been healthy, unhealthy and waiting in this boot.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Judge {
     /// How long the node may be unhealthy.
@@ -56,15 +61,15 @@ pub(super) struct Judge {
     healthy: Duration,
     unhealthy: Duration,
     waited: Duration,
-    /// The boot loader was told that this boot proves nothing.
+    /// Whether [`Verdict::Waiting`] is in effect, so that this boot does not count as a try.
     is_refunded: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// For others, and for long: if the power fails now, this boot was no try.
+    /// The node has long been waiting for other nodes or the owner, so this boot should not count as a try.
     Waiting,
-    /// The wait is over, so this boot counts again.
+    /// The wait is over, so this boot counts as a try again.
     Resumed,
     Good,
     Failed,
@@ -75,7 +80,7 @@ impl Judge {
         Self { limit, ..Self::default() }
     }
 
-    /// Once for each [`RELEASE_CHECK`].
+    /// Records the result of one check. Call it once per [`RELEASE_CHECK`].
     pub fn step(&mut self, health: Health) -> Option<Verdict> {
         let is_healthy = health == Health::Healthy;
         let waits = matches!(health, Health::WaitsForNodes | Health::WaitsForOwner);
@@ -100,7 +105,8 @@ impl Judge {
     }
 }
 
-/// A node that has peers to call must hear one. For a lone node it is enough that the link carries packets both ways.
+/// Judges the network. If any peer has an endpoint, a handshake is required. For a node without such peers it
+/// is enough that the link carries packets both ways.
 pub(super) fn network(
     has_address: bool,
     peers: &[WireguardPeerStatus],
@@ -118,7 +124,8 @@ pub(super) fn network(
 }
 
 impl Evidence {
-    /// Also says why, unless the node is healthy. One that was never enrolled has only its code to show.
+    /// Returns the node's health and the reason for it. A node that is not enrolled yet counts as healthy
+    /// once it waits for enrollment.
     pub fn judge(&self) -> (Health, String) {
         let phase = format!("phase {}: {}", self.phase.name(), self.reason);
         let waits = match self.phase {
@@ -144,7 +151,8 @@ impl Evidence {
         }
     }
 
-    /// Every service must be ready, except those that were unhealthy before this release came.
+    /// Every service must be ready, except that one may stay as unhealthy as it was under the previous
+    /// release.
     fn judge_services(&self) -> (Health, String) {
         let (mut failing, mut waiting) = (vec![], vec![]);
         for (name, serving) in &self.services {

@@ -12,7 +12,7 @@ use crate::update::Excused;
 
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// The verdicts after so many checks with each result.
+/// Returns the verdicts for a sequence of check results, each repeated the given number of times.
 fn verdicts(looks: &[(Health, u32)]) -> Vec<Verdict> {
     let mut judge = Judge::new(LIMIT);
     let each = looks.iter().flat_map(|(health, times)| (0..*times).map(|_| *health));
@@ -27,11 +27,11 @@ fn a_minute_of_health_without_a_break_is_good() {
         [Verdict::Good]
     );
     assert_eq!(verdicts(&[(Health::Unhealthy, 60)]), [Verdict::Failed]);
-    // Where there was nothing to fall back to.
+    // Without a release to roll back to, the trial continues after `Failed` and can still pass.
     assert_eq!(verdicts(&[(Health::Unhealthy, 60), (Health::Healthy, 12)]), [Verdict::Failed, Verdict::Good]);
 }
 
-/// A release that never gets well would boot for ever if the moment in which it waits for its key gave the try back.
+/// If the brief wait for the key refunded the try, a release that never becomes healthy would boot for ever.
 #[test]
 fn only_a_long_wait_gives_the_try_back_and_only_while_it_lasts() {
     let short = [(Health::WaitsForNodes, 5), (Health::Unhealthy, 60)];
@@ -40,7 +40,7 @@ fn only_a_long_wait_gives_the_try_back_and_only_while_it_lasts() {
     assert_eq!(verdicts(&long)[..3], [Verdict::Waiting, Verdict::Resumed, Verdict::Failed]);
 }
 
-/// With a broken packet filter a node waits for the others for ever, and nobody can reach it.
+/// With a broken packet filter, a node would otherwise wait for the others for ever, unreachable.
 #[test]
 fn nobody_waits_in_vain_for_longer_than_an_hour_but_for_the_owner() {
     assert_eq!(verdicts(&[(Health::WaitsForNodes, 719)]), [Verdict::Waiting]);
@@ -83,7 +83,7 @@ fn a_network_works_when_something_has_answered() {
     assert_eq!(network(true, &[peer(node, None), peer(node, Some(9))], || false), Network::Working);
 }
 
-/// `before`: how rqlite did under the previous release.
+/// Judges a node by the state of its rqlite: `before` under the previous release, `now`, and on other nodes.
 fn rqlite(before: Serving, now: Serving, elsewhere: &[Serving]) -> Health {
     let mut evidence = evidence(Phase::Running, Network::Working);
     let named = |is: bool| if is { vec!["rqlite".to_owned()] } else { vec![] };
@@ -111,7 +111,7 @@ fn a_service_may_be_as_unhealthy_as_before_but_no_worse() {
     assert_eq!(rqlite(Unready, Down, &[Down, Down]), Health::Unhealthy);
 }
 
-/// Panics in the actor at the first reboot.
+/// A boot entry that records its calls, and makes the actor panic at the first reboot.
 #[derive(Default)]
 struct Entry(Mutex<Vec<String>>);
 
