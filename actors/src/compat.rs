@@ -1,5 +1,5 @@
-//! Items of earlier releases that have moved or been replaced. The module that had one re-exports it from here, so its
-//! path still works. Nothing else in this crate uses them.
+//! Items of earlier releases that have moved or been replaced. Each item's former module re-exports it from
+//! here, so its old path still works. Nothing else in this crate uses them.
 
 pub mod departures;
 mod finalize;

@@ -1,5 +1,5 @@
-//! HealthActor: reports to the node's own gateway every 30 s while the node runs. Failures are logged when they
-//! begin, change and end, not each time. Owns no judgement of health: that comes from the facts.
+//! HealthActor: reports to the node's own gateway every 30 s while the node runs. A failure to report is
+//! logged only when it begins, changes or ends. The actor does not judge health; it reads it from [`Facts`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,9 +13,9 @@ use crate::lifecycle::machine::Phase;
 
 /// PROTOCOL: agents report to their local gateway every 30 s.
 pub const REPORT_EVERY: Duration = Duration::from_secs(30);
-/// Where: the gateway service's local listener.
+/// The endpoint for health reports, on the gateway service's local listener.
 pub const REPORT_URL: &str = "http://127.0.0.1:6001/v1/node/health";
-/// Longest wait for the gateway's answer; shorter than the interval, so that reports never pile up.
+/// The timeout for the gateway's response. It is shorter than the interval, so that reports never pile up.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLY_LIMIT_BYTES: usize = 4096;
 const VISITORS_ALARM: &str = "visitors";
@@ -27,14 +27,15 @@ pub struct HealthActor {
     every: Duration,
     /// When the agent started.
     started: Instant,
-    /// The last attempt's failure; none: it was taken.
+    /// Why the last report failed, or `None` if the gateway accepted it.
     failing: Option<String>,
-    /// A first attempt was made.
+    /// Whether any report has been attempted yet.
     tried: bool,
 }
 
 impl HealthActor {
-    /// `version` is the image's; `started` the start of the agent, not of this generation.
+    /// `version` is the image's version. `started` is when the agent started, so that a restart of this actor
+    /// does not reset the uptime.
     pub fn new(
         facts: impl Into<Facts>,
         url: impl Into<String>,
@@ -45,7 +46,7 @@ impl HealthActor {
         Self { facts: facts.into(), url, version, every: REPORT_EVERY, started, failing: None, tried: false }
     }
 
-    /// Another interval than [`REPORT_EVERY`].
+    /// Sets the interval between reports, which defaults to [`REPORT_EVERY`].
     #[must_use]
     pub fn every(self, every: Duration) -> Self {
         Self { every, ..self }
@@ -68,7 +69,8 @@ impl HealthActor {
         })
     }
 
-    /// Takes the number of visitors that the gateway has cut, or why it did not accept the report.
+    /// Logs the outcome of a report. `Ok` holds the number of client connections that the gateway has closed
+    /// because port 443 was full, which raises an alarm. `Err` says why the report failed.
     fn note(&mut self, outcome: Result<usize, String>) {
         let outcome = outcome.map(|cut| {
             let text =

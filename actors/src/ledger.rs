@@ -1,5 +1,5 @@
-//! The owner's statements that this node has accepted, the latest of each kind, for everyone who reads them. The
-//! statements actor loads them before any service starts, and is their only writer.
+//! A shared view of the latest owner's statement of each kind that this node has accepted. The statements
+//! actor loads them before any service starts, and is their only writer.
 
 pub(crate) mod messages;
 pub(crate) mod store;
@@ -23,16 +23,16 @@ use crate::state_file::damaged;
 pub struct Accepted<B> {
     pub sequence: u64,
     pub body: B,
-    /// [`Statements::mark_done`] was called for it, in this boot or an earlier one.
+    /// Whether [`Statements::mark_done`] was called for the statement, in this boot or an earlier one.
     pub done: bool,
 }
 
 #[derive(Clone, Default)]
 pub(crate) struct Ledger {
     pub is_open: bool,
-    /// A worker stores statements without their secrets.
+    /// Whether this node is a worker, which stores statements without their secrets.
     pub is_worker: bool,
-    /// By kind.
+    /// The latest statement of each kind, keyed by kind.
     pub held: BTreeMap<String, OwnerStatement>,
     /// Kinds whose statement has been carried out.
     pub done: BTreeSet<String>,
@@ -49,7 +49,8 @@ impl Ledger {
     }
 }
 
-/// A handle; all clones see the same statements. Its methods that write are `messages` to the actor.
+/// A handle to the ledger; all clones see the same statements. The methods that write are in `messages`, and
+/// send a message to the statements actor.
 #[derive(Clone, Default)]
 pub struct Statements(pub(crate) Arc<Shared>);
 
@@ -59,7 +60,7 @@ pub(crate) type KeepSuccessions = dyn Fn(String) -> BoxFuture<'static, Result<()
 pub(crate) struct Shared {
     pub volume_root: OnceLock<PathBuf>,
     pub writer: OnceLock<Box<dyn Writer>>,
-    /// Only `compat` sets these two. Nobody sends its actor `Load`.
+    /// Only `compat` sets this field and the next. A standalone actor is never sent `Load`.
     pub is_standalone: OnceLock<()>,
     pub keep_successions: OnceLock<Box<KeepSuccessions>>,
     ledger: watch::Sender<Arc<Ledger>>,
@@ -67,17 +68,19 @@ pub(crate) struct Shared {
 }
 
 impl Statements {
-    /// Changes whenever a statement is loaded, accepted or done, and with this node's role.
+    /// Returns a receiver that is notified when a statement is loaded, accepted or marked done, and when this
+    /// node's role changes.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
     }
 
-    /// As it was signed, with its secret.
+    /// Returns the latest statement of this kind as it was signed, with its secret if this node stores it.
     pub fn statement(&self, kind: &str) -> Option<OwnerStatement> {
         self.ledger().held.get(kind).cloned()
     }
 
-    /// `None` also for a body that this release cannot read.
+    /// Returns the latest statement of kind `B`, or `None` if there is none or this release cannot parse its
+    /// body.
     pub fn latest<B: Body>(&self) -> Option<Accepted<B>> {
         let ledger = self.ledger();
         let held = ledger.held.get(B::KIND)?;
@@ -101,7 +104,7 @@ impl Statements {
         Arc::clone(&self.0.ledger.borrow())
     }
 
-    /// `None` while the volume is closed.
+    /// Returns the volume's root, or `None` while the volume is closed.
     pub(crate) fn open_volume(&self) -> Option<&Path> {
         self.0.volume_root.get().filter(|_| self.ledger().is_open).map(PathBuf::as_path)
     }
@@ -121,7 +124,8 @@ impl Statements {
         self.publish(|ledger| *ledger = Ledger { is_worker: ledger.is_worker, ..loaded });
     }
 
-    /// Reads the statements again if their directory could not be listed: a write might replace a newer one. Blocks.
+    /// Reloads the statements if their directory could not be listed before, and fails if it still cannot.
+    /// Without the listing, a write might replace a newer statement. This function blocks.
     pub(crate) fn ensure_listed(&self, volume_root: &Path) -> Result<(), VaultError> {
         let is_unlisted = || self.ledger().damaged.contains(store::ANY_KIND);
         if is_unlisted() {
@@ -138,14 +142,15 @@ impl Statements {
         self.0.ledger.send_modify(|ledger| Arc::make_mut(ledger).is_open = false);
     }
 
-    /// Written by the placement.
+    /// Sets whether statements are stored with their secrets, which depends on the node's role.
     pub(crate) fn take_secrets(&self, takes: bool) {
         if self.ledger().is_worker == takes {
             self.publish(|ledger| ledger.is_worker = !takes);
         }
     }
 
-    /// Readers see the statement only once it is durable. Blocks.
+    /// Writes the statement and then publishes it, so readers see it only once it is durable. This function
+    /// blocks.
     pub(crate) fn put(&self, volume_root: &Path, stored: Stored) -> Result<(), VaultError> {
         store::write(volume_root, &stored)?;
         self.publish(|ledger| ledger.insert(stored));

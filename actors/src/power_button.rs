@@ -1,5 +1,5 @@
-//! What the power button does. Providers press it before they resize, snapshot or restart a machine, so unlike the
-//! command `poweroff` it tells the guardians that the node will be back.
+//! Handles the power button. Providers press it before they resize, snapshot or restart a machine, so unlike
+//! the `poweroff` command it notifies the guardians that the node will be back.
 
 use crate::boot::execute::ANNOUNCE_TIMEOUT;
 use crate::custody::AnnounceReboot;
@@ -8,7 +8,8 @@ use crate::lifecycle::machine::{Exit, Phase};
 use crate::registry::Registry;
 use crate::supervise::until_answered;
 
-/// Returns when the boot actor has taken the request. Provisioning is finished first.
+/// Requests a power-off, and returns once the boot actor has accepted it. If the node is provisioning, this
+/// waits for that to finish.
 pub async fn press_power_button(registry: &Registry) {
     loop {
         let _ = registry.facts.watch().wait_for(|node| node.phase != Phase::Provisioning).await;

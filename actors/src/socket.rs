@@ -1,5 +1,5 @@
-//! The unix sockets at which services of the node ask the agent: one line in, one line out, one request a connection. Each serves the
-//! user of one service and nobody else. What the answers are is up to who serves it: `held.rs` and `wg.rs`.
+//! The Unix sockets through which services send requests to the agent: one request line and one response line
+//! per connection. Each socket accepts only one service's uid. `held.rs` and `wg.rs` supply the responses.
 
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, PermissionsExt, chown};
@@ -14,11 +14,12 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-/// Connections served at a time: more than a service has threads for them.
+/// The most connections served at once, which is more than a service has threads for.
 const CONNECTIONS_MAX: usize = 16;
-/// How long a request may take to arrive, and an answer to be taken. Between them the header may be written.
+/// The timeout for reading a request, and again for writing the response. Handling the request is not timed,
+/// as it may write the LUKS2 header.
 const TALK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Pause after a connection could not be accepted: out of descriptors, for example.
+/// The pause after `accept` has failed, for example for lack of file descriptors.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
 #[derive(Debug, thiserror::Error)]
@@ -29,14 +30,15 @@ pub struct SocketProblem {
     source: io::Error,
 }
 
-/// The bound socket; the folder around it is what the service's sandbox is shown.
+/// A bound socket. Its folder is what gets exposed in the service's sandbox.
 pub struct AgentSocket {
     listener: UnixListener,
     uid: u32,
 }
 
 impl AgentSocket {
-    /// Makes folder and socket; what an agent before left there is replaced. Only `uid` may connect.
+    /// Creates the folder and the socket, replacing a socket left by an earlier agent. Only `uid` may
+    /// connect.
     pub fn bind(path: &Path, uid: u32) -> Result<Self, SocketProblem> {
         let failed = |action| move |source| SocketProblem { action, path: path.to_owned(), source };
         if let Some(folder) = path.parent() {
@@ -58,7 +60,7 @@ impl AgentSocket {
         Ok(Self { listener, uid })
     }
 
-    /// Serves for as long as the agent lives.
+    /// Serves requests for as long as the agent runs.
     pub async fn serve(
         self,
         line_limit: usize,
@@ -67,7 +69,7 @@ impl AgentSocket {
         let answer = Rc::new(answer);
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
-            // More than there are places for wait in the kernel's queue.
+            // Connections beyond the limit wait in the kernel's backlog.
             let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
             let stream = match self.listener.accept().await {
                 Ok((stream, _)) => stream,
@@ -99,7 +101,7 @@ impl AgentSocket {
     }
 }
 
-/// `answer` gets a line with its end and gives one.
+/// Handles one connection. The request passed to `answer` and the response both end with a newline.
 async fn converse(
     mut stream: UnixStream,
     line_limit: usize,
@@ -110,7 +112,8 @@ async fn converse(
     tokio::time::timeout(TALK_TIMEOUT, stream.write_all(&answer)).await?
 }
 
-/// One line with its end. All of the room from the start: a vector that grows leaves copies of a share behind.
+/// Reads one line, including its newline. The buffer is allocated at full size, because a growing vector
+/// would leave copies of a key share in freed memory.
 async fn read_line(stream: &mut UnixStream, limit: usize) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut line = Zeroizing::new(Vec::with_capacity(limit));
     while line.last() != Some(&b'\n') {
@@ -124,7 +127,8 @@ async fn read_line(stream: &mut UnixStream, limit: usize) -> io::Result<Zeroizin
     Ok(line)
 }
 
-/// An answer as a line. The room is made at once, for the same reason.
+/// Encodes a response as a JSON line. The buffer is allocated at full size, so that growing leaves no copy of
+/// a secret in freed memory.
 pub fn line_of(answer: &impl Serialize, limit: usize) -> Zeroizing<Vec<u8>> {
     let mut line = Zeroizing::new(Vec::with_capacity(limit));
     if let Err(error) = serde_json::to_writer(&mut *line, answer) {

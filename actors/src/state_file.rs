@@ -1,5 +1,6 @@
-//! A JSON file in the volume's `agent/` directory, replaced atomically. Each file declares what damage means. A file that
-//! cannot be read is always an error: taken for a missing one, it would be overwritten.
+//! A JSON file in the volume's `agent/` directory, replaced atomically. Each file declares how damaged
+//! content is handled. A read error is always returned, since a file mistaken for missing would be
+//! overwritten.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -12,15 +13,15 @@ use zeroize::Zeroizing;
 pub(crate) struct StateFile<T, Name = &'static str> {
     pub name: Name,
     pub limit_bytes: usize,
-    /// What replaces content that cannot be parsed. `None`: that is an error.
+    /// Builds the replacement for content that cannot be parsed. With `None`, such content is an error.
     pub if_damaged: Option<fn() -> T>,
 }
 
 impl<T: Serialize + DeserializeOwned, Name: AsRef<str>> StateFile<T, Name> {
-    /// `None` if the open volume has no such file.
+    /// Reads the file. Returns `None` if it is missing, and an error if the volume is closed.
     pub fn read(&self, volume_root: &Path) -> Result<Option<T>, VaultError> {
         let path = path(volume_root, self.name.as_ref());
-        // Not the parser's message, which can quote a secret.
+        // The parser's error message is discarded, because it can quote a secret.
         let parsed = match read_bounded(&path, self.limit_bytes) {
             Ok(bytes) => serde_json::from_slice(&bytes).ok(),
             Err(VaultError::Content { .. }) => None,
@@ -46,7 +47,8 @@ pub(crate) fn path(volume_root: &Path, name: &str) -> PathBuf {
     volume_root.join(AGENT_DIRECTORY).join(name)
 }
 
-/// For a file that is not JSON, or that is also looked for while the volume is closed.
+/// Reads a file, or returns `None` if it is missing. Use this for a file that is not JSON, or that is also
+/// read while the volume is closed.
 pub(crate) fn read_if_present(path: &Path, limit: usize) -> Result<Option<Zeroizing<Vec<u8>>>, VaultError> {
     read_bounded(path, limit)
         .map(Some)

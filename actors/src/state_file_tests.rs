@@ -1,4 +1,4 @@
-//! Missing, damaged and unreadable files, on a directory that stands in for the volume.
+//! Tests missing, damaged and unreadable files, in a directory that stands in for the volume.
 
 use std::fs;
 

@@ -1,6 +1,6 @@
-//! Actors under the supervisor of `orama_runtime`. actix's `Supervisor` does not restart after a panic, and a restart
-//! with the old struct would keep the broken state; here every generation is built afresh. Owns the current address of
-//! each actor ([`Link`]); does not decide what a restarted actor does first.
+//! Runs actors under the supervisor of `orama_runtime`. actix's `Supervisor` does not restart after a panic,
+//! and would reuse the old struct with its broken state; here each restart builds a new instance, called a
+//! generation. A [`Link`] holds the actor's current address. Each actor recovers its own state.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -13,20 +13,20 @@ pub(crate) use orama_runtime::lock;
 use orama_runtime::{Ending, Policy, Task, Tasks};
 pub use orama_runtime::{GaveUp, Intensity, RESTART_PAUSE, install_panic_hook};
 
-/// Five in a minute: a panic that a retry cures has been cured by then, and a node that only
-/// panics is rebooted while someone who watches its console still sees why.
+/// At most five restarts a minute. A transient panic is over by then, and a node that keeps panicking reboots
+/// soon enough for an operator at its console to see why.
 pub const INTENSITY: Intensity = Intensity { restarts: 5, within: Duration::from_secs(60) };
 
-/// Mailbox bound of every actor. Messages come from the HTTP handlers (one worker, at most 64
-/// connections) and from a dozen siblings; 128 takes both without ever waiting.
+/// The mailbox capacity of every actor. Messages come from the HTTP handlers (one worker, at most 64
+/// connections) and from a dozen other actors, so no sender has to wait.
 pub const MAILBOX: usize = 128;
 
 /// The pause before an actor that did not answer is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
-/// A shutdown goes on without an actor that has not come back from a panic after this long.
+/// How long a shutdown waits for an actor to come back from a panic before it continues without it.
 const GONE_AFTER: Duration = Duration::from_secs(10);
 
-/// The one place where an actor's current address is kept; a stored `Addr` goes stale after a restart.
+/// A handle to an actor's current address. Hold this instead of an `Addr`, which goes stale after a restart.
 pub struct Link<A: Actor>(Arc<Mutex<Option<actix::Addr<A>>>>);
 
 impl<A: Actor> Clone for Link<A> {
@@ -57,7 +57,7 @@ impl<A: Actor<Context = Context<A>>> Link<A> {
         *lock(&self.0) = addr;
     }
 
-    /// Sends and waits for the answer. `Closed` when the actor panicked on this message.
+    /// Sends the message and waits for the reply. Returns `Closed` if the actor panicked before replying.
     pub async fn ask<M>(&self, message: M) -> Result<M::Result, Unavailable>
     where
         A: Handler<M>,
@@ -68,14 +68,14 @@ impl<A: Actor<Context = Context<A>>> Link<A> {
         request.ok_or(Unavailable::Absent)?.await.map_err(|_| Unavailable::Closed)
     }
 
-    /// Sends without waiting; respects the mailbox bound, unlike actix's `do_send`.
+    /// Sends the message without waiting. Unlike actix's `do_send`, it fails if the mailbox is full.
     pub fn tell<M>(&self, message: M) -> Result<(), Unavailable>
     where
         A: Handler<M>,
         M: Message + Send + 'static,
         M::Result: Send,
     {
-        // Never through a clone of the address: actix lets every new clone queue one message beyond the bound.
+        // Do not clone the address: actix lets every new clone queue one message beyond the capacity.
         let sent = lock(&self.0).as_ref().map(|addr| addr.try_send(message));
         sent.ok_or(Unavailable::Absent)?.map_err(|error| match error {
             actix::dev::SendError::Full(_) => Unavailable::Full,
@@ -84,7 +84,7 @@ impl<A: Actor<Context = Context<A>>> Link<A> {
     }
 }
 
-/// Leads to whoever takes messages `M`. Who reports upwards need not know the actor above it.
+/// A link to any actor that handles `M`. It lets an actor notify one in a higher layer without importing it.
 pub struct Outlet<M: Message>(Arc<dyn Takes<M> + Send + Sync>);
 
 impl<M: Message> Clone for Outlet<M> {
@@ -94,12 +94,12 @@ impl<M: Message> Clone for Outlet<M> {
 }
 
 impl<M: Message> Outlet<M> {
-    /// As [`Link::ask`].
+    /// See [`Link::ask`].
     pub async fn ask(&self, message: M) -> Result<M::Result, Unavailable> {
         self.0.ask(message).await
     }
 
-    /// As [`Link::tell`].
+    /// See [`Link::tell`].
     pub fn tell(&self, message: M) -> Result<(), Unavailable> {
         self.0.tell(message)
     }
@@ -136,7 +136,8 @@ where
     }
 }
 
-/// Asks again after each panic. An actor that keeps failing is its supervisor's to report.
+/// Repeats the request until the actor replies. Reporting an actor that keeps failing is left to its
+/// supervisor.
 pub(crate) async fn until_answered<T, F>(mut ask: impl FnMut() -> F) -> T
 where
     F: Future<Output = Result<T, Unavailable>>,
@@ -149,8 +150,8 @@ where
     }
 }
 
-/// Asks again after each panic, but gives up on an actor that does not come back. A request that the actor
-/// has taken may last any time.
+/// Repeats the request after a panic, but gives up after [`GONE_AFTER`]. A request that the actor has
+/// accepted has no timeout.
 pub(crate) async fn unless_gone<T, F>(mut ask: impl FnMut() -> F) -> Result<T, Unavailable>
 where
     F: Future<Output = Result<T, Unavailable>>,
@@ -164,7 +165,8 @@ where
     ask().await
 }
 
-/// The actor takes no other message until `work` has ended, even if the sender is gone.
+/// Runs `work` as a message handler. The actor handles no other message until it has ended, and it is not
+/// cancelled if the sender goes away.
 pub(crate) fn in_turn<A: Actor + Clone, T: 'static>(
     actor: &A,
     work: impl AsyncFnOnce(A) -> T + 'static,
@@ -173,15 +175,15 @@ pub(crate) fn in_turn<A: Actor + Clone, T: 'static>(
     AtomicResponse::new(Box::pin(actix::fut::wrap_future(async move { work(actor).await })))
 }
 
-/// The supervised actors, for status.
+/// The list of supervised actors and their restarts, for status.
 #[derive(Clone, Default)]
 pub struct RestartBook(Tasks);
 
-/// What is known about one actor's panics.
+/// One actor's panics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Panics {
     pub count: u32,
-    /// Message and place of the last one.
+    /// The message and source location of the last panic.
     pub last: String,
 }
 
@@ -190,7 +192,7 @@ impl RestartBook {
         &self.0
     }
 
-    /// Every actor that ever panicked.
+    /// Returns the panics of every actor that has had one, by name.
     pub fn read(&self) -> BTreeMap<String, Panics> {
         let tasks = self.0.report().into_iter();
         tasks
@@ -199,9 +201,9 @@ impl RestartBook {
     }
 }
 
-/// Runs `make(generation)` under supervision on the current arbiter, the first generation being 0.
-/// An actor that stops by itself has finished and is not started again. `escalate` is called once, when
-/// the intensity is exceeded: the node reboots then, because nothing watches what this actor watched.
+/// Runs `make(generation)` under supervision on the current arbiter; the first generation is 0. An actor that
+/// stops by itself is not restarted. If it panics more often than `intensity` allows, `escalate` is called
+/// once. The node then reboots, since nothing else would do this actor's work.
 pub fn supervise<A, F>(
     name: impl Into<String>,
     link: &Link<A>,
@@ -218,7 +220,8 @@ where
     start(&task, link, escalate, make)
 }
 
-/// As [`supervise`], but an actor that keeps failing is only reported so in `book`, and still restarted with back-off.
+/// Like [`supervise`], but never gives up. An actor that keeps failing is reported in `book`, and restarted
+/// with back-off.
 pub fn supervise_forever<A: Actor<Context = Context<A>>>(
     name: &str,
     link: &Link<A>,
@@ -246,7 +249,7 @@ fn start<A: Actor<Context = Context<A>>>(
     orama_runtime::spawn("actor", task.supervise(start).map(|outcome| outcome.unwrap_or_else(escalate)))
 }
 
-/// `link` leads to the actor from now until the future ends or is dropped.
+/// Returns the future that runs the actor. `link` points to the actor until that future ends or is dropped.
 fn run<A: Actor<Context = Context<A>>>(link: &Link<A>, actor: A) -> LocalBoxFuture<'static, ()> {
     struct Unlink<A: Actor<Context = Context<A>>>(Link<A>);
     impl<A: Actor<Context = Context<A>>> Drop for Unlink<A> {

@@ -1,4 +1,4 @@
-//! A finalizer without the statements actor.
+//! Sets up a [`Finalizer`] for a caller that does not run the statements actor.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use crate::finalize::Finalizer;
 use crate::ports::Slots;
 
 impl Finalizer {
-    /// Once, before the volume is ready.
+    /// Sets up the finalizer and has it load its state when the volume becomes ready. Call it once, before
+    /// the volume is ready.
     pub fn attach(&self, facts: &Facts, version: &str, slots: Arc<dyn Slots>, volume_root: &Path) {
         self.set_up(version, slots, volume_root);
         let this = self.clone();

@@ -22,7 +22,7 @@ pub struct Retirement {
 }
 
 impl Retirement {
-    /// Runs for as long as the agent lives.
+    /// Carries out demotions for as long as the agent runs.
     pub async fn follow(self) {
         let common = CommonServices::new(self.facts, &self.policies, self.volume_root);
         let restart = restart_through(self.services.clone());

@@ -1,4 +1,5 @@
-//! Replaced by [`crate::settings`] and [`crate::trials`].
+//! The former entry point for profile revisions, now implemented by [`crate::settings`] and
+//! [`crate::trials`].
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use crate::supervise::Link;
 pub use crate::trials::{Answer, MeshPeers, PROFILE_TRIAL, Peers};
 use crate::{settings, trials};
 
-/// Starts both actors, for profiles and placement only. Call it before the volume is ready.
+/// Starts the settings and trials actors, for profiles and placement only. Call it before the volume is
+/// ready.
 pub fn follow<P: Peers + 'static>(
     facts: &Facts,
     services: &Link<ServicesActor>,

@@ -8,7 +8,7 @@ use crate::facts::Facts;
 use crate::services::ServicesActor;
 use crate::supervise::Link;
 
-/// `pause` is the longest time between two checks of the keyring.
+/// Starts the secrets actor. `pause` is the longest time between two checks of the keyring.
 pub fn follow(
     facts: &Facts,
     services: &Link<ServicesActor>,

@@ -23,12 +23,13 @@ impl<A: Fn() -> F, F: Future<Output = Result<Authority, String>> + 'static> Head
 }
 
 impl Statements {
-    /// For a node whose authority never changes.
+    /// Starts the actor like [`Self::attach_with`], for a node whose authority never changes.
     pub fn attach(&self, volume_root: impl AsRef<Path>, authority: Authority) {
         self.attach_with(volume_root, move || std::future::ready(Ok(authority.clone())));
     }
 
-    /// Once, before the volume is ready. Outside an actix system, the actor gets a thread of its own.
+    /// Starts the statements actor, which calls `authority` to learn who may sign. Call it once, before the
+    /// volume is ready. Outside an actix system, the actor gets a thread of its own.
     pub fn attach_with<F: Future<Output = Result<Authority, String>> + Send + 'static>(
         &self,
         volume_root: impl AsRef<Path>,
@@ -60,7 +61,8 @@ impl Statements {
         let _ = has_started.recv();
     }
 
-    /// `keep` makes verified successions the authority. It runs before their statement is stored.
+    /// Registers `keep`, which must record verified successions (changes of owner) so that `authority`
+    /// reflects them. It runs before their statement is stored.
     pub fn keep_successions_with<F: Future<Output = Result<(), AcceptError>> + Send + 'static>(
         &self,
         keep: impl Fn(String) -> F + Send + Sync + 'static,

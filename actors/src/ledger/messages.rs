@@ -1,4 +1,5 @@
-//! The messages of the statements actor. They lie below it, so that any reader of the ledger can send them.
+//! The messages of the statements actor. They are defined in a lower layer than the actor, so that any reader
+//! of the ledger can send them without an import cycle.
 
 use actix::Message;
 use orama_config::statement::{Refusal, Taken};
@@ -39,7 +40,7 @@ pub(crate) struct GetRelease;
 #[rtype(result = "Result<(), FinalizeError>")]
 pub(crate) struct ObeyFinalize(pub FinalizeCommand);
 
-/// The link to an actor that takes all of them.
+/// A link to an actor that handles all the messages above.
 pub(crate) trait Writer:
     Takes<Accept>
     + Takes<MarkDone>
@@ -69,7 +70,7 @@ pub enum AcceptError {
 }
 
 impl AcceptError {
-    /// For an HTTP response.
+    /// Returns the HTTP status code for this error.
     pub fn status(&self) -> u16 {
         match self {
             Self::Refused(refusal) => refusal.status(),
@@ -98,7 +99,7 @@ pub enum FinalizeError {
 }
 
 impl FinalizeError {
-    /// For an HTTP response.
+    /// Returns the HTTP status code for this error.
     pub fn status(&self) -> u16 {
         match self {
             Self::Locked => 503,
@@ -126,22 +127,22 @@ impl Statements {
         self.ask(MarkDone { kind: B::KIND, sequence }).await.map_err(unavailable)?
     }
 
-    /// After a demotion.
+    /// Removes the secrets from the stored statements, after this node was demoted to a worker.
     pub(crate) async fn drop_secrets(&self) -> Result<(), AcceptError> {
         self.ask(DropSecrets).await.map_err(unavailable)?
     }
 
-    /// What is held; `full` adds the statements with their secrets.
+    /// Reports which statements this node holds. `full` adds the statements themselves, with their secrets.
     pub async fn report(&self, full: bool) -> Result<NodeStatements, AcceptError> {
         self.ask(GetReport { full }).await.map_err(unavailable)?
     }
 
-    /// `healthy` is left for the caller.
+    /// Reports the state of the running release. The caller must fill in `healthy`.
     pub async fn release(&self) -> Result<Result<NodeRelease, FinalizeError>, Unavailable> {
         self.ask(GetRelease).await
     }
 
-    /// Repeating a command is harmless.
+    /// Finalizes the running release. Repeating a command is harmless.
     pub async fn finalize(&self, command: FinalizeCommand) -> Result<Result<(), FinalizeError>, Unavailable> {
         self.ask(ObeyFinalize(command)).await
     }

@@ -21,10 +21,10 @@ pub(super) fn directory(volume_root: &Path) -> PathBuf {
     volume_root.join(AGENT_DIRECTORY).join("statements")
 }
 
-/// Stands for every kind when the directory cannot be listed.
+/// The placeholder kind that is reported as damaged when the directory cannot be listed.
 pub(crate) const ANY_KIND: &str = "*";
 
-/// By kind.
+/// Reads every statement file, and returns its content or error, keyed by kind.
 pub(crate) fn read_all(volume_root: &Path) -> BTreeMap<String, Result<Stored, String>> {
     let files: Vec<_> = match std::fs::read_dir(directory(volume_root)).and_then(Iterator::collect) {
         Ok(files) => files,
@@ -34,7 +34,7 @@ pub(crate) fn read_all(volume_root: &Path) -> BTreeMap<String, Result<Stored, St
     let read = |file: std::fs::DirEntry| {
         let kind = file.file_name().to_str()?.strip_suffix(".json")?.to_owned();
         let bytes = read_bounded(&file.path(), STATEMENT_LIMIT_BYTES).map_err(|error| describe(&error));
-        // Not the parser's message, which can quote a secret.
+        // The parser's error message is discarded, because it can quote a secret.
         let stored = bytes.and_then(|bytes| {
             let stored = serde_json::from_slice::<Stored>(&bytes).ok();
             stored.filter(|stored| stored.statement.kind == kind).ok_or_else(|| "its file is damaged".into())
