@@ -1,5 +1,6 @@
-//! The agent's own log: a bounded ring in memory that `logs?service=agent` reads before and after unlock.
-//! Warnings and errors also go to the console. While the volume is open it is kept there, too.
+//! The agent's own log: a bounded ring buffer in memory, which `logs?service=agent` reads before and after
+//! the unlock. Warnings and errors also go to the console. While the volume is open, `kept` stores the log on
+//! it.
 
 pub mod kept;
 
@@ -16,30 +17,30 @@ use tracing_subscriber::layer::Context;
 
 use crate::console::{Terminal, uptime_seconds};
 
-/// Lines kept: what one request may ask for, and as much again.
+/// The number of lines kept, which is twice what one request may ask for.
 const LINES: usize = 2 * orama_protocol::agent::LOG_LINES_MAX;
-/// Longest line kept, bytes; together with [`LINES`] this bounds the ring to 1 MiB.
+/// The length in bytes at which a line is cut. Together with [`LINES`] this bounds the ring to 1 MiB.
 const LINE_BYTES: usize = 512;
 
-/// The ring; cloning shares it.
+/// A handle to the log; all clones share the same ring.
 #[derive(Clone, Default)]
 pub struct AgentLog {
     lines: Arc<Mutex<Ring>>,
-    /// Locked before `lines`.
+    /// The log's files while the volume is open. Take this lock before `lines`, to avoid a deadlock.
     files: Arc<Mutex<Option<kept::Files>>>,
 }
 
 #[derive(Default)]
 struct Ring {
     lines: VecDeque<String>,
-    /// Lines of this boot, including those that are forgotten.
+    /// The number of lines logged in this boot, including those that the ring has dropped.
     pushed: u64,
-    /// Size of the forgotten lines as text.
+    /// The total size of the dropped lines, including their newlines.
     dropped_bytes: u64,
 }
 
 impl AgentLog {
-    /// Keeps one line; an over-long one is cut at a character boundary and marked.
+    /// Adds a line. One that is too long is cut at a character boundary, and ends with an ellipsis.
     pub fn push(&self, mut line: String) {
         if line.len() > LINE_BYTES {
             line.truncate(line.floor_char_boundary(LINE_BYTES));
@@ -57,7 +58,7 @@ impl AgentLog {
         self.lines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts lines of earlier boots before those of this one, the last ones, as far as there is room.
+    /// Inserts the latest lines of earlier boots before those of this boot, until the ring is half full.
     pub fn precede<'a>(&self, earlier: impl DoubleEndedIterator<Item = &'a str>) {
         let mut ring = self.lock();
         let room = LINES / 2 - ring.lines.len().min(LINES / 2);
@@ -66,7 +67,7 @@ impl AgentLog {
         }
     }
 
-    /// The lines of this boot after the first `known`, and how many there are now.
+    /// Returns the lines of this boot after the first `known`, and the total number of lines so far.
     pub fn since(&self, known: u64) -> (String, u64) {
         let ring = self.lock();
         let fresh = (ring.pushed - known).min(ring.lines.len() as u64) as usize;
@@ -81,7 +82,8 @@ impl AgentLog {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Everything the node has of this log: the files in the volume while that is open, otherwise the ring. Blocks.
+    /// Returns all that the node has of this log: the files on the volume while it is open, otherwise the
+    /// ring. This function blocks.
     pub fn retained(&self) -> io::Result<Retained> {
         let files = self.files();
         let Some(kept) = &*files else {
@@ -89,12 +91,12 @@ impl AgentLog {
             return Ok(Retained::ring(text(ring.lines.iter()), ring.dropped_bytes));
         };
         let (opened, (unwritten, _)) = (kept.open()?, self.since(kept.written));
-        // The writer runs on the actors' thread, and must not wait for the read.
+        // Release the lock before reading: the writer runs on the actors' thread, and must not block on it.
         drop(files);
         Ok(opened.read()?.followed_by(&unwritten))
     }
 
-    /// The last `count` lines, oldest first, each ended by a line feed.
+    /// Returns the last `count` lines, oldest first, each ending with a newline.
     pub fn tail(&self, count: usize) -> String {
         let ring = self.lock();
         text(ring.lines.iter().skip(ring.lines.len().saturating_sub(count)))
@@ -105,7 +107,7 @@ fn text<'a>(lines: impl Iterator<Item = &'a String>) -> String {
     lines.flat_map(|line| [line, "\n"]).collect()
 }
 
-/// Feeds [`AgentLog`], and the console with what is a warning or worse.
+/// A tracing layer that writes every event to [`AgentLog`], and warnings and errors also to the console.
 pub struct LogLayer {
     pub log: AgentLog,
     pub terminal: Arc<Terminal>,
@@ -126,8 +128,8 @@ impl<S: Subscriber> Layer<S> for LogLayer {
     }
 }
 
-/// What is kept: our own crates from `info`, everybody else from `warn`. Their debug output may hold addresses of
-/// buffers and headers that nobody reads here.
+/// Returns the log filter: `info` and above for our own crates, and `warn` and above for dependencies, whose
+/// verbose output about buffers and headers is of no use here.
 pub fn filter() -> tracing_subscriber::filter::Targets {
     let ours = [
         "orama_agent",
@@ -141,7 +143,7 @@ pub fn filter() -> tracing_subscriber::filter::Targets {
     tracing_subscriber::filter::Targets::new()
         .with_default(tracing_subscriber::filter::LevelFilter::WARN)
         .with_targets(ours.map(|target| (target, Level::INFO)))
-        // For it whatever a stranger sends to port 9999 is an error, and would push out what matters.
+        // actix_http logs every malformed request to port 9999 as an error, so anyone could flood the ring.
         .with_target("actix_http", tracing_subscriber::filter::LevelFilter::OFF)
 }
 

@@ -1,7 +1,6 @@
-//! Lines for a person at the machine: `[uptime] orama: text` on the kernel console, on the first screen and in
-//! the slot's boot record.
-//! A writer thread does the writing, so a stuck terminal never holds up an actor; lines that find the queue
-//! full are counted and the count is said.
+//! Prints lines for an operator at the machine, as `[uptime] orama: text`, on the kernel console, on the
+//! first screen and into the slot's boot record. A separate thread writes them, so a stuck terminal never
+//! blocks an actor. Lines are dropped when the queue is full, and their number is printed later.
 
 use std::fs::File;
 use std::io::Write;
@@ -12,9 +11,9 @@ use std::time::Duration;
 use orama_runtime::{Policy, Task};
 use orama_slots::record::Record;
 
-/// Lines that may wait for the terminal: far more than a boot prints, little enough to bound memory.
+/// The capacity of the queue. It is far more than a boot prints, and still bounds memory.
 const QUEUE_LINES: usize = 512;
-/// How long the last lines may take: a serial line of 115200 baud writes 100 lines in a second.
+/// How long [`Terminal::finish`] waits. A serial line at 115200 baud writes about 100 lines a second.
 const LAST_WORDS: Duration = Duration::from_secs(5);
 
 enum Order {
@@ -22,7 +21,7 @@ enum Order {
     /// A line that stays out of the boot record, which is not encrypted.
     Secret(String),
     Record(Record),
-    /// Tell when everything before this is written.
+    /// A flush: the writer replies once everything queued before it has been written.
     Tell(SyncSender<()>),
 }
 
@@ -39,7 +38,7 @@ impl Terminal {
         Self::on(orama_slots::terminal::open())
     }
 
-    /// The same on these.
+    /// Starts the writer on the given terminals.
     pub fn on(terminals: Vec<File>) -> std::io::Result<Self> {
         let (queue, orders) = sync_channel(QUEUE_LINES);
         let task = Task::new("console", Policy::UNTIL_DONE);
@@ -49,13 +48,14 @@ impl Terminal {
         Ok(Self { queue, dropped: AtomicU64::new(0), task })
     }
 
-    /// From now on lines go into the boot record too.
+    /// Copies all further lines into the boot record too.
     pub fn keep(&self, record: Record) {
-        // Nobody is waiting this early in a boot.
+        // The queue cannot be full this early in a boot.
         let _ = self.queue.try_send(Order::Record(record));
     }
 
-    /// Waits until all that was said is written: the machine ends after this. A stuck terminal does not hold it up for long.
+    /// Waits until all queued lines are written, before a reboot or power-off. A timeout keeps a stuck
+    /// terminal from delaying that for long.
     pub fn finish(&self) {
         let (tell, told) = sync_channel(1);
         if self.queue.try_send(Order::Tell(tell)).is_ok() {
@@ -63,12 +63,13 @@ impl Terminal {
         }
     }
 
-    /// Prints one line; control characters are replaced, so nothing received can steer the terminal.
+    /// Prints one line. Control characters are replaced, so that untrusted text cannot inject escape
+    /// sequences.
     pub fn print(&self, text: &str) {
         self.enqueue(Order::Line(format(uptime_seconds(), text)));
     }
 
-    /// Prints one line on the terminals only.
+    /// Prints one line on the terminals, but not into the unencrypted boot record.
     pub(crate) fn print_secret(&self, text: &str) {
         self.enqueue(Order::Secret(format(uptime_seconds(), text)));
     }

@@ -1,5 +1,6 @@
-//! Tells the node's gateway which nodes run each service, and its ports and public names. All of it comes from the release
-//! and the settings, for admitted nodes, so a peer cannot draw connections to itself.
+//! Writes the service directory for the node's gateway: which nodes run each service, and its ports and
+//! public names. It is derived only from the release, the settings and the admitted nodes, so a peer cannot
+//! attract connections to itself.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +8,8 @@ use orama_actors::facts::Facts;
 use orama_protocol::services::{Directory, Listing};
 use orama_volume::vault::{ensure_directory, write_atomically};
 
-/// Writes the file, and again whenever the cluster or a profile changes. A failed write ends it, to be restarted.
+/// Writes the file, and rewrites it whenever the cluster or a profile changes. It returns after a failed
+/// write, so that its supervisor restarts it.
 pub async fn keep(file: PathBuf, facts: Facts, services: Vec<String>) {
     let (mut changes, mut placed, mut written) = (facts.watch(), facts.watch_profiles(), None);
     loop {
@@ -40,7 +42,8 @@ fn directory(facts: &Facts, services: &[String]) -> Directory {
     let others = node.members.iter().filter(|it| it.is_node && !node.departed.contains_key(&it.node_id));
     let own = node.identity.iter().map(|own| (&own.node_id, own.wg_ip));
     let mut nodes = Vec::from_iter(own.chain(others.map(|it| (&it.node_id, it.wg_ip))));
-    // The same on every node, so that one instance gets all connections, those of an ACME authority included.
+    // Every node uses the same order, so that one instance gets all connections, including those of an ACME
+    // authority.
     nodes.sort_by_key(|(node_id, address)| (facts.is_worker(node_id), *address));
     let list = |service: &String| {
         let (policy, mut listing) = (facts.policy(service)?, Listing::default());

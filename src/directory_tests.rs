@@ -24,7 +24,7 @@ async fn it_lists_the_nodes_on_which_the_settings_place_a_service_in_one_order()
     facts.set_volume_ready(true);
     let off = Document::parse("node.'node-10.0.0.3'.services.app.run = false", &Document::default()).unwrap();
     facts.statements().accept(off.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
-    // As at the next boot.
+    // Marking the volume ready again reloads the settings, as the next boot would.
     facts.set_volume_ready(true);
     let member = |last, is_node| Member { wg_ip: at(last), node_id: format!("node-{}", at(last)), is_node };
     let members = vec![member(10, true), member(3, true), member(1, true), member(11, false)];

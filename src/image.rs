@@ -1,4 +1,4 @@
-//! What the running image says of itself: its version, and the slot it runs from.
+//! Reads the running image's version, and the slot that it runs from.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use orama_slots::Slot;
 use orama_slots::verity::{RunningSlotError, running_slot};
 
-/// Part of the verified root.
+/// This file is on the dm-verity root, so its content is trusted.
 const OS_RELEASE: &str = "/etc/os-release";
 
 #[derive(Clone)]
@@ -15,9 +15,9 @@ pub struct Image {
     /// `IMAGE_VERSION` of os-release.
     pub version: Arc<str>,
     pub slot: Slot,
-    /// That of its sources, signed with the release: not after it was made.
+    /// The date of the image's sources. It is signed with the release, and is never later than the build.
     pub date: SystemTime,
-    /// Whether the firmware checked what it started.
+    /// Whether the firmware booted with Secure Boot.
     pub secure_boot: bool,
 }
 
@@ -31,12 +31,12 @@ pub enum ImageError {
     Slot(#[source] RunningSlotError),
 }
 
-/// A node that does not know what it runs does not start.
+/// Reads the running image's details. An error is fatal, since a node must know what it runs.
 pub fn read() -> Result<Image, ImageError> {
     read_in(running_slot().map_err(ImageError::Slot)?)
 }
 
-/// The same where the slot is known.
+/// Like [`read`], for a caller that already knows the slot.
 pub fn read_in(slot: Slot) -> Result<Image, ImageError> {
     let release = std::fs::read_to_string(Path::new(OS_RELEASE)).map_err(ImageError::Release)?;
     let version = version_in(&release).ok_or(ImageError::NoVersion)?.into();

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use orama_actors::facts::{Facts, NodeFacts};
 use orama_volume::vault::{VaultError, ensure_directory, write_atomically};
 
-/// Writes the file, and writes it anew whenever the cluster changes.
+/// Writes the hosts file, and starts a task that rewrites it whenever the cluster changes.
 pub fn keep(file: &Path, facts: &Facts, services: Vec<String>) -> Result<(), VaultError> {
     ensure_directory(file.parent().unwrap_or(file), 0o755, None)?;
     let (tasks, file, facts) = (facts.tasks(), PathBuf::from(file), facts.clone());
@@ -65,7 +65,7 @@ fn text(
         for member in &node.members {
             line(member.wg_ip, &member.node_id, member.is_node, "");
         }
-        // A line each: the first name of a line is the canonical one.
+        // Each hostname gets its own line, because the first name on a line is the canonical one.
         let here = services.iter().filter(|service| runs_on(&own.node_id, service));
         for name in here.map(|service| hostname(service)).filter(|name| name != "localhost") {
             let _ = writeln!(text, "{} {name}", own.wg_ip);

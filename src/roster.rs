@@ -1,5 +1,5 @@
-//! The services of this image: profiles that loaded, and those that did not, which stay down and say why. One bad
-//! file never takes another service with it.
+//! Loads the profiles of this image's services. A service whose profile is invalid stays down and reports
+//! why, and one bad file never affects another service.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -12,12 +12,14 @@ use orama_policy::{Loaded, Policy};
 use orama_protocol::profiles::ReleaseProfile;
 use orama_release::Trust;
 
-/// Reads the profiles of `folder`. Refused ones become alarms. Only a folder that cannot be listed is an error.
+/// Loads the profiles in `folder`, and raises an alarm for each invalid one. It fails only if the folder
+/// cannot be listed.
 pub fn load(folder: &Path, facts: &Facts) -> std::io::Result<(Vec<Arc<Policy>>, Roster)> {
     Ok(of(&orama_policy::load_dir(folder)?, facts))
 }
 
-/// What revisions of these services are judged by. `trust` is who signs releases.
+/// Pairs each profile with what its revisions are verified against: its text, the syscall sets, and the
+/// release signers in `trust`.
 pub(crate) fn shipped(mut loaded: Loaded, trust: Option<&Trust>) -> Vec<Shipped> {
     let shipped = loaded.policies.into_iter().map(|policy| Shipped {
         release: Arc::new(ReleaseProfile {
@@ -73,8 +75,8 @@ mod tests {
         .into_bytes()
     }
 
-    /// Every kind of bad file beside the profiles that we ship: name, content, and what status begins and goes on
-    /// with.
+    /// Returns one invalid profile of each kind: its name, its content, the position that its status must
+    /// begin with, and words that the status must contain.
     fn bad() -> Vec<(&'static str, Vec<u8>, &'static str, &'static str)> {
         let deep = [b"x = ".as_slice(), &b"[".repeat(100_000)].concat();
         let cut = profile("cut", 2000, "")[..60].to_vec();

@@ -1,5 +1,5 @@
-//! Reads the seeds and serves the claim; `orama_actors::seed` decides what they mean. A seed that cannot be used is
-//! reported on the console and left out whole, and the node still boots.
+//! Reads the seeds and serves the claim endpoint; `orama_actors::seed` interprets them. A seed that cannot be
+//! used is reported on the console and ignored as a whole, and the node still boots.
 
 pub mod claim;
 mod cloud;

@@ -1,4 +1,5 @@
-//! The machine's side of settings and ownership: their files on the boot partition, the previous release's slot, and the uplink.
+//! Implements the hardware ports for settings and ownership: their files on the boot partition, the previous
+//! release's slot, and the uplink.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,14 +22,14 @@ pub struct Esp {
     disk: BootDisk,
     /// The slot and root hash of the running release.
     running: (Slot, String),
-    /// The file is `STEM-N.json`.
+    /// The start of the file's name, which is `STEM-N.json`.
     stem: &'static str,
-    /// Hears of an import from the previous release.
+    /// Where to report an import from the previous release, if anywhere.
     console: Option<Arc<dyn Console>>,
 }
 
 impl Esp {
-    /// The file of the settings, and the record of the owner.
+    /// Returns handles for the settings file and for the record of the owner, in that order.
     pub fn of(
         disk: &BootDisk,
         running: (Slot, &str),

@@ -1,5 +1,6 @@
-//! Sends what services and the agent write to the operator's syslog or Loki. A receiver that is slow or away never holds a service up:
-//! lines wait in a bounded queue, and it is told how many found that full.
+//! Ships the logs of the services and the agent to the operator's syslog or Loki. A slow or unreachable
+//! receiver never blocks a service: lines wait in a bounded queue, and the receiver is told how many were
+//! dropped because it was full.
 
 mod send;
 
@@ -21,11 +22,11 @@ use crate::agent_log::AgentLog;
 
 const AGENT: &str = "agent";
 const ALARM: &str = "logs";
-/// Some thousand lines; as much again may be on its way.
+/// The size of the queue, which holds a few thousand lines. A batch of the same size may be in flight.
 const QUEUE_BYTES: usize = 512 * 1024;
-/// What a line takes beside its text, here or on the wire.
+/// The bytes that a line takes besides its text, in memory or on the wire.
 const OVERHEAD_BYTES: usize = 96;
-/// A longer one is sent in pieces.
+/// The length at which a line is split into pieces.
 const LINE_BYTES: usize = 4096;
 const SEND_EVERY: Duration = Duration::from_secs(1);
 const SEND_LIMIT: Duration = Duration::from_secs(20);
@@ -38,9 +39,9 @@ struct Line {
 
 #[derive(Default)]
 struct Queue {
-    /// Empty: all. `None`: there is no receiver.
+    /// The services whose logs are shipped. An empty list means all, and `None` that there is no receiver.
     wanted: Option<Vec<String>>,
-    /// Each service's line that has no end yet.
+    /// Each service's last line, while its newline has not arrived yet.
     begun: BTreeMap<String, Vec<u8>>,
     lines: Vec<Line>,
     bytes: usize,
@@ -62,7 +63,7 @@ impl Queue {
             if !piece.ends_with(b"\n") && begun.len() < LINE_BYTES {
                 continue;
             }
-            // A service that floods does not silence the agent.
+            // The agent gets extra room, so that a flooding service cannot crowd out its lines.
             if self.bytes < QUEUE_BYTES || (service == AGENT && self.bytes < 2 * QUEUE_BYTES) {
                 let text = plain(&String::from_utf8_lossy(begun.trim_ascii_end())).replace('\t', " ");
                 self.bytes += text.len() + OVERHEAD_BYTES;
@@ -84,19 +85,20 @@ impl Queue {
     }
 }
 
-/// Before any service is started.
+/// Starts shipping, with `config` as the image's receiver. Call it before any service is started.
 pub fn start(config: Config, logs: &Logs, own: AgentLog, facts: Facts) {
     follow(Some(config), logs, own, facts);
 }
 
-/// As [`start`], to the receiver that the settings name at each moment, else to the image's.
+/// Starts shipping to the receiver in the current settings, or to the image's if they name none.
 pub fn follow(image: Option<Config>, logs: &Logs, own: AgentLog, facts: Facts) {
     let wanted = image.as_ref().map(|config| config.services.clone());
     let queue = Arc::new(Mutex::new(Queue { wanted, ..Queue::default() }));
     let tapped = Arc::clone(&queue);
     logs.tap(Box::new(move |service, bytes| lock(&tapped).hear(service, bytes)));
     facts.tasks().clone().forever("log-shipping", async move || {
-        // The mesh is up by then: nothing for an address in it leaves by the default route.
+        // Wait for the volume: the mesh is up by then, so lines for a mesh address cannot leak through the
+        // default route.
         let mut node = facts.watch();
         let open = node.wait_for(|node| node.volume_ready).await.ok().and_then(|node| node.identity.clone());
         let Some(identity) = open else { return };
@@ -105,7 +107,8 @@ pub fn follow(image: Option<Config>, logs: &Logs, own: AgentLog, facts: Facts) {
         let mut shipper =
             Shipper { node_id, queue: queue.clone(), own: own.clone(), known: 0, batch: vec![] };
         let latest = || facts.statements().statement(Document::KIND);
-        // A promoted worker gets the secrets of the revision that it has already.
+        // Compare the presence of the secret too, since a promoted worker receives it without a new sequence
+        // number.
         let revision = |statement: OwnerStatement| (statement.sequence, statement.secret.is_some());
         loop {
             let (config, statement) = (receiver(&facts.settings()), latest());
@@ -129,19 +132,19 @@ fn login(config: Option<&Config>, settings: Option<&OwnerStatement>, node_id: &s
     Some(settings.and_then(|it| Document::of(it).ok()?.loki_login(node_id, url)).unwrap_or_default())
 }
 
-/// What outlives a change of the receiver.
+/// The shipping state that survives a change of the receiver.
 struct Shipper {
     node_id: String,
     queue: Arc<Mutex<Queue>>,
     own: AgentLog,
-    /// How far the agent's log was read.
+    /// The number of lines of the agent's log that have been read.
     known: u64,
-    /// Lines that no receiver has taken yet.
+    /// The lines being sent, which no receiver has accepted yet.
     batch: Vec<Line>,
 }
 
 impl Shipper {
-    /// Never ends.
+    /// Ships lines to this receiver. It never returns; the caller cancels it when the settings change.
     async fn ship(&mut self, config: Option<&Config>, login: LokiLogin, facts: &Facts) {
         facts.clear_alarm(ALARM);
         let raise = |error: &io::Error| {

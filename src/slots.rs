@@ -1,5 +1,5 @@
-//! The boot disk behind the port of updates: the running release and the standby slot, each as one stream of a release's
-//! content. What is written how is `orama_slots`' matter.
+//! Implements the update actor's [`Slots`] port on the boot disk. The running release and the standby slot
+//! each appear as one stream of a release's content. `orama_slots` owns the on-disk format.
 
 use std::fs::File;
 use std::io;
@@ -19,7 +19,7 @@ use orama_slots::running::RunningUki;
 use orama_slots::standby::{Standby, uki_offset};
 use orama_slots::{Device, Slot, bios, boot_count, damage, record, secure_boot, verity};
 
-/// Lines that are told of a boot that failed.
+/// How many console lines of a failed boot are reported.
 const LAST_LINES: usize = 20;
 const PROFILES: &str = "/etc/orama/policies";
 
@@ -27,7 +27,8 @@ pub struct DiskSlots {
     disk: BootDisk,
     slot: Slot,
     root: VerityRoot,
-    /// What runs has passed its trial in this boot.
+    /// Whether the running release has been seen to pass its trial in this boot, which saves rereading the
+    /// ESP.
     passed: AtomicBool,
 }
 
@@ -44,7 +45,7 @@ impl DiskSlots {
 
 impl Slots for DiskSlots {
     fn slot_bytes(&self) -> u64 {
-        // Not through `Standby`, which a release that is ready keeps open.
+        // Open the device directly: `Standby` opens it exclusively, and a staged release keeps it open.
         let standby = File::open(self.disk.rootfs(self.slot.standby())).and_then(|slot| slot.bytes());
         standby.map_or(0, |bytes| bytes.saturating_sub(BOOT_RECORD_BYTES))
     }
@@ -64,7 +65,7 @@ impl Slots for DiskSlots {
         let recorded = recorded
             .into_iter()
             .map(|boot| FailedBoot { phase: phase_in(&boot.lines), last_lines: last(boot.lines) });
-        // The boot loader also counted those that ended before anybody could write a line.
+        // The boot loader also counted the boots that failed before they could write a record.
         let counted = boot_count::tried_others(&self.disk.esp, &self.root).unwrap_or_else(|error| {
             tracing::warn!("cannot count the boots of the standby slot: {}", describe(&error));
             0
@@ -85,7 +86,7 @@ impl Slots for DiskSlots {
     fn standby(&self, manifest: &Manifest) -> Result<Box<dyn StandbySlot>, SlotFailure> {
         let mut standby = Standby::open(&self.disk, self.slot).map_err(failure)?;
         standby.clear_entries(&self.root).map_err(failure)?;
-        // What it says of boots is about the release before.
+        // The slot's boot record describes the release that is about to be overwritten.
         record::forget(self.disk.rootfs(self.slot.standby())).map_err(failure)?;
         Ok(Box::new(Writing { standby, manifest: manifest.clone(), root: verity_root(manifest) }))
     }
@@ -112,7 +113,7 @@ impl Slots for DiskSlots {
             return self.running().ok();
         }
         let slot = File::open(self.disk.rootfs(self.slot.standby())).ok()?;
-        // The superblock is written last.
+        // The verity superblock is written last, so it shows that the slot is complete.
         verity::holds(&slot, &root).ok()?;
         Some(Box::new(Content { slot, layout: manifest.layout(), uki: Uki::Staged(uki_offset(&root)) }))
     }
@@ -123,7 +124,7 @@ impl Slots for DiskSlots {
     }
 }
 
-/// The running release, or one that is complete in the standby slot.
+/// The content of the running release, or of a complete one in the standby slot.
 struct Content {
     slot: File,
     layout: Layout,
@@ -132,7 +133,7 @@ struct Content {
 
 enum Uki {
     Running(RunningUki),
-    /// At this offset of the slot.
+    /// The UKI is staged in the slot, at this offset.
     Staged(u64),
 }
 
@@ -146,10 +147,11 @@ impl ReadAt for Content {
     }
 }
 
-/// How far a boot came, by what it said: the kernel and the first program say nothing of phases.
+/// Returns the last phase that a boot reached, from its console lines. The kernel and the initramfs print no
+/// phase.
 fn phase_in(lines: &[String]) -> NodePhase {
     let phase = |line: &String| Some(NodePhase::from(line.split_once("orama: phase ")?.1.split_once(':')?.0));
-    // That it rebooted is how it ended, and not how far it came.
+    // Skip `Rebooting`, which shows how the boot ended and not how far it got.
     let mut phases = lines.iter().rev().filter_map(phase).filter(|phase| NodePhase::Rebooting != *phase);
     phases.next().unwrap_or(NodePhase::Kernel)
 }
@@ -158,7 +160,7 @@ fn last(mut lines: Vec<String>) -> Vec<String> {
     lines.split_off(lines.len().saturating_sub(LAST_LINES))
 }
 
-/// While a release is written.
+/// The standby slot while a release is being written to it.
 struct Writing {
     standby: Standby,
     manifest: Manifest,
@@ -166,7 +168,8 @@ struct Writing {
 }
 
 impl Writing {
-    /// The stream's root data lies at the begin of the slot, its UKI where the slot keeps it until it is installed.
+    /// Maps an offset in a part of the release to an offset in the slot. The root image is at the start, and
+    /// the UKI in the area where it is staged until it is installed.
     fn place(&self, part: Part, within: u64) -> u64 {
         match part {
             Part::Root => within,

@@ -11,7 +11,8 @@ pub fn run(program: &str, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Puts a release that keeps nothing into the file `a` of `folder`, and its good boot entry into `esp`.
+/// Writes the root image of a release that stores no settings to the file `a` in `folder`, and adds its good
+/// boot entry to the FAT image `esp`.
 pub fn put_previous_release(folder: &Path, agent_toml: &str) {
     let at = |name: &str| folder.join(name).to_str().unwrap().to_owned();
     fs::create_dir_all(at("tree/etc/orama")).unwrap();
@@ -22,7 +23,7 @@ pub fn put_previous_release(folder: &Path, agent_toml: &str) {
     let format = ["format", &at("a"), &at("a"), &offset, &format!("--data-blocks={blocks}"), "--salt=aa"];
     let said = run("veritysetup", &format);
     let hash = said.lines().find_map(|line| line.strip_prefix("Root hash:")).unwrap().trim();
-    // The least that is a PE file with a command line.
+    // Build the smallest PE file that has a `.cmdline` section.
     let (text, mut uki) = (format!("orama.verity={hash}:aa:{blocks}"), vec![0; 1100]);
     let fields: [(usize, &[u8]); 9] = [
         (0, b"MZ"),

@@ -1,5 +1,6 @@
-//! The agent's policy timers: how long it waits before it acts, as opposed to how long it waits for an answer. A platform
-//! for tests shortens them. Timeouts of Raft, TCP and WireGuard do not scale with them and are not here.
+//! The agent's policy timers: how long it waits before it acts, as opposed to how long it waits for a reply.
+//! Test platforms shorten them. The timeouts of Raft, TCP and WireGuard do not scale with them and are not
+//! here.
 
 use std::time::Duration;
 
@@ -11,30 +12,33 @@ use orama_keyshare::lifecycle::SWEEP_PAUSE;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timings {
-    /// Between two heartbeats to the guardians.
+    /// The interval between heartbeats to the guardians.
     pub heartbeat: Duration,
-    /// Between two looks at which peers WireGuard hears.
+    /// The interval between checks of which WireGuard peers are reachable.
     pub peer_check: Duration,
-    /// Between two checks that the guardians still have their shares.
+    /// The interval between checks that the guardians still have their shares.
     pub share_check: Duration,
-    /// Before the shares of a former generation are deleted.
+    /// The wait before the shares of a former generation are deleted.
     pub sweep_pause: Duration,
-    /// Between two requests for the member list of another node.
+    /// The interval between requests for another node's member list.
     pub member_check: Duration,
     /// How long a service may lack quorum after a departure before the remaining nodes recover it.
     pub quorum_wait: Duration,
-    /// From running to the first check for a release.
+    /// The time from reaching the running phase to the first check for a release.
     pub first_update_check: Duration,
-    /// Between two health checks of a release on trial. All limits of a trial are counted in these.
+    /// The interval between health checks of a release on trial. All limits of that trial are counted in
+    /// checks.
     pub trial_check: Duration,
-    /// How long peers may take to answer on a new network before the node reverts. Other waits for a network are multiples.
+    /// How long peers may take to answer on a new network before the node reverts. The other timeouts of a
+    /// network trial are derived from it.
     pub network_trial: Duration,
-    /// How long a service must stay healthy with a new profile on the first nodes. Its other waits are multiples or parts.
+    /// How long a service must stay healthy with a new profile on the first nodes. The other timeouts of a
+    /// profile trial are derived from it.
     pub profile_trial: Duration,
 }
 
 impl Timings {
-    /// Those of a real node.
+    /// Returns the timings of a real node.
     pub fn standard() -> Self {
         let custody = CustodySettings::new(orama_protocol::GUARDIAN_PORT);
         Self {

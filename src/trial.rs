@@ -1,4 +1,5 @@
-//! The machine's side of a release's trial: its counted boot entry, the neighbour table, and the reboot.
+//! Implements the hardware port of a release's trial: the boot entry's counter, the link check and the
+//! reboot.
 
 use std::path::PathBuf;
 
@@ -15,13 +16,14 @@ const ARP: &str = "/proc/net/arp";
 pub struct CountedEntry {
     esp: PathBuf,
     trial: Trial,
-    /// The node's address does not come from DHCP, so having it proves nothing about the network.
+    /// Whether the node's address is static. Unlike a DHCP lease, having one proves nothing about the
+    /// network.
     is_static: bool,
     boot: Link<BootActor>,
 }
 
 impl CountedEntry {
-    /// `None` unless the running release is on trial.
+    /// Returns the running release's boot entry, or `None` unless it is on trial.
     pub fn pending(esp: PathBuf, is_static: bool, boot: Link<BootActor>) -> Option<Self> {
         let pending =
             boot_count::pending().inspect_err(|error| tracing::warn!("boot counting: {}", describe(error)));
@@ -62,7 +64,7 @@ impl BootEntry for CountedEntry {
     }
 }
 
-/// Whether the router or another neighbour has answered ARP: the third column is ATF_COM.
+/// Returns whether the router or another neighbour has answered ARP, which sets the flags column to ATF_COM.
 fn has_neighbour(table: &str) -> bool {
     table.lines().any(|line| line.split_whitespace().nth(2) == Some("0x2"))
 }

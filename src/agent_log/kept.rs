@@ -1,5 +1,5 @@
-//! The agent's log in the node's volume, so that what happened before a reboot can be read after it. Two files that take
-//! turns; each is open only while something is written, and none when the volume is closed.
+//! Stores the agent's log on the data volume, so that it survives a reboot. It rotates between two files. A
+//! file is open only during a write, so none is open when the volume is closed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -14,10 +14,10 @@ use super::AgentLog;
 
 const FILE: &str = "agent.log";
 const FORMER: &str = "agent.log.1";
-/// Size at which a file gives way to the next, bytes: a week of a quiet node.
+/// The size in bytes at which the file is rotated. A quiet node writes this much in a week.
 const LIMIT_BYTES: u64 = 512 * 1024;
 
-/// Where the log is stored, and how many lines of this boot are there.
+/// The log's folder, and how many lines of this boot have been written to it.
 pub(super) struct Files {
     folder: PathBuf,
     pub(super) written: u64,
@@ -53,7 +53,7 @@ pub async fn keep(log: AgentLog, facts: Facts, folder: PathBuf) {
     }
     let mut failing = false;
     loop {
-        // One more round follows the request to close the volume, and stores how the services have stopped.
+        // After the request to close the volume, run one more round to store the services' shutdown.
         let is_last = !node.borrow().volume_ready;
         match flush(&log, &folder) {
             Ok(false) => {}
@@ -101,7 +101,7 @@ fn earlier(folder: &Path) -> io::Result<String> {
             Err(error) => return Err(error),
         }
     }
-    // A cut may have left anything at the end.
+    // A power cut can leave NUL bytes or invalid UTF-8 at the end of a file.
     Ok(String::from_utf8_lossy(&all).replace('\0', ""))
 }
 

@@ -1,5 +1,6 @@
-//! A node that neither image nor seed gives an owner or a gateway: it holds port 9999 until someone proves to know the code
-//! on its console. Nothing else runs yet, so the rest of the agent has one owner for a whole boot.
+//! Lets an operator claim a node whose image and seeds name neither an owner nor a gateway. The node listens
+//! on port 9999 until a client proves that it knows the code on the console. Nothing else runs yet, so the
+//! rest of the agent sees one owner for the whole boot.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -22,7 +23,8 @@ use crate::platform::Failure;
 const CONNECTIONS_MAX: usize = 32;
 const BODY_LIMIT_BYTES: usize = 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// A provider's console often shows only what was printed after it was opened.
+/// The interval at which the code is printed again. A provider's console often shows only what was printed
+/// after it was opened.
 const SHOW_EVERY: Duration = Duration::from_secs(60);
 const UNCLAIMED: &str =
     "this node has no owner yet: run `orama node enroll` with --console-code and the code on its console";
@@ -32,7 +34,7 @@ struct Claims {
     owner: watch::Sender<Option<Address>>,
 }
 
-/// The port is free again when this returns.
+/// Waits for a valid claim, and returns the owner. The port is free again when this returns.
 pub async fn wait(listen: SocketAddr, console: &dyn Console) -> Result<Address, Failure> {
     let random = || registration_code().map_err(|error| format!("cannot make a console code: {error}"));
     let code = random()? + &random()?;

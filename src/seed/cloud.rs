@@ -1,6 +1,6 @@
-//! A provider's description of the network, as the node's uplink: cloud-init's network config, versions 1 and 2,
-//! OpenStack's `network_data.json` and Debian's interfaces file. A node has one static IPv4 address, so the one with a
-//! default route is chosen. Pure.
+//! Converts a provider's network description into the node's uplink configuration, without I/O. It reads
+//! cloud-init's network config (versions 1 and 2), OpenStack's `network_data.json` and Debian's interfaces
+//! file. A node has only one static IPv4 address, so the one with a default route is chosen.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -10,30 +10,31 @@ use serde_json::Value;
 
 use super::{interfaces, yaml};
 
-/// What cloud-init assumes for an address without a mask.
+/// The prefix length that cloud-init assumes for an address without a mask.
 const DEFAULT_PREFIX: &str = "24";
 
 pub struct Provided {
     pub uplink: UplinkConfig,
-    /// What the provider calls the card, if `uplink` does not identify it.
+    /// The provider's name for the interface, if `uplink` does not identify it.
     pub card: Option<String>,
-    /// The address is private, and another card, which may be the public one, has DHCP.
+    /// Whether the address is private, and another interface, which may be the public one, uses DHCP.
     pub is_beside_dhcp: bool,
-    /// The values of the file that the node does not use.
+    /// Descriptions of the values in the file that the node does not use.
     pub ignored: Vec<String>,
 }
 
-/// What the formats have in common. A card is known by its entry in the file.
+/// A network description in a form common to all formats. An interface is identified by its entry in the
+/// file.
 #[derive(Default)]
 struct Description<'a> {
     statics: Vec<(&'a Value, Provided)>,
     interfaces: usize,
     dhcp: Vec<&'a Value>,
-    /// An address is on a bond, bridge or VLAN.
+    /// Whether the file uses a bond, bridge or VLAN.
     has_virtual: bool,
 }
 
-/// NoCloud's `network-config`. `None` leaves the network to DHCP.
+/// Parses NoCloud's `network-config`. Returns `None` if the node should use DHCP.
 pub fn network_config(text: &str) -> Result<Option<Provided>, String> {
     let document = yaml::parse(text)?;
     let network = document.get("network").unwrap_or(&document);
@@ -45,13 +46,14 @@ pub fn network_config(text: &str) -> Result<Option<Provided>, String> {
     }
 }
 
-/// Debian's interfaces file. Proxmox puts an operator's own network config in the same place.
+/// Parses Debian's interfaces file. It falls back to cloud-init's format, since Proxmox puts an operator's
+/// custom network config at the same path.
 pub fn interfaces_file(text: &str) -> Result<Option<Provided>, String> {
     let Some(network) = interfaces::as_version_1(text) else { return network_config(text) };
     version_1(&network)?.uplink()
 }
 
-/// OpenStack's `network_data.json`. `None` leaves the network to DHCP.
+/// Parses OpenStack's `network_data.json`. Returns `None` if the node should use DHCP.
 pub fn network_data(text: &str) -> Result<Option<Provided>, String> {
     let data: Value = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let mut found = Description { interfaces: list(&data["links"]).len(), ..Description::default() };
@@ -125,7 +127,8 @@ fn version_2(network: &Value) -> Result<Description<'_>, String> {
 }
 
 impl<'a> Description<'a> {
-    /// A MAC address identifies the card, and so does the kernel's name among several interfaces.
+    /// Adds a static address. Its interface is identified by MAC address, or else by its kernel name (`ethN`)
+    /// if the file has several interfaces.
     fn add(
         &mut self,
         device: &'a Value,
@@ -146,13 +149,15 @@ impl<'a> Description<'a> {
         ignored.extend(mtu.map(|mtu| format!("the MTU {mtu:?}, which is not {MIN_MTU} to 65535")));
         let mac = text(mac).filter(|mac| mac_address(mac).is_none());
         ignored.extend(mac.map(|mac| format!("the malformed MAC address {mac:?}")));
-        // Providers call any machine's only card in use eth0.
+        // The name `eth0` is no hint, as providers use it for a machine's only interface whatever its real
+        // name.
         let card = text(name).filter(|name| interface.is_none() && name != "eth0");
         self.statics.push((device, Provided { uplink, card, is_beside_dhcp: false, ignored }));
     }
 
     fn uplink(self) -> Result<Option<Provided>, String> {
-        // Lowest first: a router, on the address's own subnet, and a public address.
+        // The lowest rank wins. Prefer an address with a router, then one whose router is on its subnet, then
+        // a public one.
         let rank = |provided: &Provided| match &provided.uplink.mode {
             Mode::Static(StaticConfig { address, gateway: Some(router), .. }) => {
                 (false, address.prefix_len() < 32 && !address.contains(router), address.addr().is_private())
@@ -178,7 +183,7 @@ impl<'a> Description<'a> {
     }
 }
 
-/// A single value stands for a list of one.
+/// Returns the value as a list. A single value is a list of one, and null is empty.
 fn list(value: &Value) -> &[Value] {
     match value {
         Value::Array(items) => items,
@@ -187,13 +192,14 @@ fn list(value: &Value) -> &[Value] {
     }
 }
 
-/// Of a string or number that is not one of YAML's ways to write null.
+/// Returns the text of a string or number, or `None` for any of YAML's spellings of null.
 fn text(value: &Value) -> Option<String> {
     let text = value.as_str().map(str::to_owned).or_else(|| value.as_u64().map(|number| number.to_string()));
     text.filter(|text| !matches!(text.as_str(), "" | "~" | "null"))
 }
 
-/// `None` for IPv6. The prefix, a length or a mask, follows the address or is a key of `subnet`.
+/// Parses an IPv4 address, or returns `None` for IPv6. The prefix is a length or a netmask, and comes after a
+/// slash or from a key of `subnet`.
 fn address(address: &Value, subnet: &Value) -> Result<Option<Ipv4Net>, String> {
     let whole = text(address).unwrap_or_default();
     if whole.contains(':') {
@@ -211,13 +217,13 @@ fn address(address: &Value, subnet: &Value) -> Result<Option<Ipv4Net>, String> {
         .ok_or_else(|| format!("{whole:?} is not an IPv4 address with a prefix length or netmask"))
 }
 
-/// `None` if absent or IPv6.
+/// Parses an IPv4 address, or returns `None` if the value is absent or IPv6.
 fn host(value: &Value) -> Result<Option<Ipv4Addr>, String> {
     let parse = |text: String| text.parse().map_err(|_| format!("{text:?} is not an IPv4 address"));
     text(value).filter(|text| !text.contains(':')).map(parse).transpose()
 }
 
-/// Named by `key`, or by a default route in `routes`.
+/// Returns the router under `key`, or else that of a default route in `routes`.
 fn router(subnet: &Value, key: &str) -> Result<Option<Ipv4Addr>, String> {
     Ok(host(&subnet[key])?.or(default_route(list(&subnet["routes"]).iter())?))
 }
@@ -239,8 +245,8 @@ fn default_route<'a>(routes: impl Iterator<Item = &'a Value>) -> Result<Option<I
     Ok(None)
 }
 
-/// The first three different IPv4 addresses: a resolver asks no more. Proxmox copies its host's, even 127.0.0.1.
-/// Also describes the entries that are unusable, apart from IPv6 ones.
+/// Returns the first three distinct usable IPv4 resolvers, since no more are ever queried, and descriptions
+/// of the other entries apart from IPv6 ones. Proxmox copies its host's resolvers, even 127.0.0.1.
 fn resolvers<'a>(values: impl Iterator<Item = &'a Value>) -> (Vec<Ipv4Addr>, Vec<String>) {
     let mut seen = std::collections::BTreeSet::new();
     let words = values.filter_map(Value::as_str).flat_map(|text| text.split([' ', '\t', '\n', ',']));

@@ -1,10 +1,11 @@
-//! Debian's interfaces(5) file, which Proxmox and old OpenStack releases put on a config drive, as cloud-init's version 1. Pure.
+//! Converts Debian's interfaces(5) file into version 1 of cloud-init's network config. Proxmox and old
+//! OpenStack releases put such a file on the config drive.
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-/// `None` if the text has no `iface` stanza.
+/// Converts the file, or returns `None` if it has no `iface` stanza.
 pub fn as_version_1(text: &str) -> Option<Value> {
     let mut stanzas = Vec::<(&str, Value)>::new();
     for line in text.lines() {
@@ -13,7 +14,8 @@ pub fn as_version_1(text: &str) -> Option<Value> {
             ["iface", name, ..] => stanzas.push((*name, json!({}))),
             [option, values @ ..] => {
                 if let Some((_, subnet)) = stanzas.last_mut() {
-                    // Proxmox writes `dns_nameservers`.
+                    // Accept both spellings: Debian has `dns-nameservers`, and Proxmox writes
+                    // `dns_nameservers`.
                     set(subnet, &option.replace('-', "_"), values);
                 }
             }
@@ -47,7 +49,7 @@ fn set(subnet: &mut Value, option: &str, values: &[&str]) {
             subnet[option] = json!(value)
         }
         ("dns_nameservers", _) => subnet[option] = json!(values),
-        // The usual way to a router outside the subnet.
+        // A router outside the subnet is usually configured by a command that adds the default route.
         ("up" | "post_up", _) => {
             if let Some(words) = values.windows(3).find(|it| matches!(it, ["default", "via" | "gw", _])) {
                 subnet["routes"] = json!([{ "to": "default", "via": words[2] }]);

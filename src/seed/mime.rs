@@ -1,14 +1,16 @@
-//! The parts of user data that a provider has wrapped in MIME (RFC 2045 and 2046), usually beside its own scripts. Pure.
+//! Extracts the parts of user data that a provider has wrapped in MIME (RFC 2045 and 2046), usually together
+//! with its own scripts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orama_config::seed::LIMIT_BYTES;
 use zeroize::Zeroizing;
 
-/// Of multipart messages within each other.
+/// The deepest nesting of multipart messages that is followed.
 const DEPTH_LIMIT: usize = 4;
 
-/// `None` if this is not MIME. Parts that do not decode to text are left out.
+/// Returns the decoded parts, or `None` if the text is not MIME. Parts that do not decode to text are
+/// skipped.
 pub fn parts(text: &str) -> Option<Vec<Zeroizing<String>>> {
     let lines = Vec::from_iter(text.trim_start().lines());
     let head = split(&lines).0;
@@ -32,7 +34,7 @@ fn leaves(lines: &[&str], depth: usize) -> Vec<Zeroizing<String>> {
     }
 }
 
-/// Headers and body.
+/// Splits a message into headers and body at the first blank line.
 fn split<'a>(lines: &'a [&'a str]) -> (&'a [&'a str], &'a [&'a str]) {
     match lines.iter().position(|line| line.trim().is_empty()) {
         Some(blank) => (&lines[..blank], &lines[blank + 1..]),
@@ -40,7 +42,7 @@ fn split<'a>(lines: &'a [&'a str]) -> (&'a [&'a str], &'a [&'a str]) {
     }
 }
 
-/// With its continuation lines.
+/// Returns a header's value, including its continuation lines.
 fn header(head: &[&str], name: &str) -> Option<String> {
     head.iter().enumerate().find_map(|(at, line)| {
         let (_, value) = line.split_once(':').filter(|(own, _)| own.eq_ignore_ascii_case(name))?;
@@ -49,7 +51,7 @@ fn header(head: &[&str], name: &str) -> Option<String> {
     })
 }
 
-/// Any encoding but base64 is taken as plain text.
+/// Decodes a part's body. Any encoding other than base64 is treated as plain text.
 fn decode(head: &[&str], body: &[&str]) -> Option<Zeroizing<String>> {
     let encoding = header(head, "content-transfer-encoding").unwrap_or_default().to_ascii_lowercase();
     let text = body.join("\n") + "\n";

@@ -1,4 +1,4 @@
-//! What is known when a seed names no address.
+//! Tests what is reported when a seed is unreadable, names no address, or has unusable values.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn a_failed_read_is_not_taken_for_a_missing_drive() {
         let devices = devices.iter().map(|name| machine.at(name)).collect();
         read(Some(&machine.at(esp)), devices, &Said::default()).is_incomplete
     };
-    // A folder opens, but every read of it fails.
+    // A directory stands in for a failing device: it opens, but every read fails.
     fs::create_dir(machine.at("failing")).unwrap();
     fs::write(machine.at("short"), [0; 1024]).unwrap();
     assert!(!is_incomplete("esp", &["absent", "short", "esp"]));

@@ -1,4 +1,5 @@
-//! Finds and reads the seeds: the file on the boot partition, and a NoCloud or OpenStack config drive on any block device.
+//! Finds and reads the seeds: the file on the boot partition, and a NoCloud or OpenStack config drive on any
+//! block device.
 
 use std::cell::Cell;
 use std::fs::{self, File};
@@ -20,10 +21,10 @@ use orama_slots::drive::Drive;
 use super::cloud::{self, Provided};
 use super::mime;
 
-/// A device that hangs must not keep the node from booting.
+/// The timeout of the search for a config drive. A device that hangs must not keep the node from booting.
 const SEARCH_LIMIT: Duration = Duration::from_secs(10);
 const MESSAGE_LIMIT_CHARS: usize = 300;
-/// How user data for cloud-init begins, in lower case.
+/// The prefixes, in lower case, that mark user data as meant for cloud-init.
 const FOR_CLOUD_INIT: [&str; 5] = ["#cloud-", "#!", "#include", "#part-handler", "## template"];
 
 /// A path on the drive, and its parser.
@@ -32,7 +33,7 @@ type NetworkFile = (&'static str, fn(&str) -> Result<Option<Provided>, String>);
 struct Kind {
     label: &'static str,
     user_data: &'static str,
-    /// The first that exists counts.
+    /// The files that can describe the network. The first one that exists is used.
     networks: &'static [NetworkFile],
 }
 
@@ -58,7 +59,8 @@ struct Found {
     network: Option<(NetworkFile, Content)>,
 }
 
-/// Remembers a failed read, which [`Drive::labelled`] takes for another file system.
+/// A device that remembers a failed read. [`Drive::labelled`] cannot report one, as it treats it like an
+/// unknown file system.
 struct Watched {
     file: File,
     has_failed: Cell<bool>,
@@ -84,12 +86,12 @@ impl Device for Watched {
     }
 }
 
-/// A device that is absent, empty or too short has not failed.
+/// Returns whether this is a real I/O failure, rather than a device that is absent, empty or too short.
 fn is_failure(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| ![libc::ENOENT, libc::ENXIO, libc::ENOMEDIUM].contains(&code))
 }
 
-/// Every disk, partition and CD drive of this machine.
+/// Lists every disk, partition and CD drive of this machine.
 pub fn block_devices() -> Vec<PathBuf> {
     let names = fs::read_dir("/sys/class/block").into_iter().flatten().flatten().map(|it| it.file_name());
     let is_virtual =
@@ -100,7 +102,8 @@ pub fn block_devices() -> Vec<PathBuf> {
     devices
 }
 
-/// Of several config drives, the first NoCloud one counts, else the first of OpenStack.
+/// Reads the seeds on the boot partition and a config drive. Of several drives, the first NoCloud one is
+/// used, or else the first OpenStack one.
 pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) -> Seeds {
     let mut seeds = Seeds::default();
     if let Some(esp) = esp {
@@ -145,7 +148,8 @@ pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) ->
     seeds
 }
 
-/// A node only reports what `orama image customize` would refuse, since an earlier release used such a seed.
+/// Prints the problems found in a seed. `orama image customize` would refuse such a seed, but a node still
+/// uses it, because earlier releases did.
 fn report(review: &Review, console: &dyn Console) {
     review.findings.iter().for_each(|it| console.line(&format!("seed: {}", printable(&it.to_string()))));
 }
@@ -162,7 +166,8 @@ fn provide(seeds: &mut Seeds, provided: Provided, console: &dyn Console) {
         )),
         None => {}
     }
-    // An operator who names the same address and card gets that card alone.
+    // If the operator's seed chooses an address or an interface, no other interface gets DHCP. A seed that
+    // sets only the MTU or DNS leaves that choice to the provider.
     let is_open = |it: &UplinkConfig| {
         it.interface.is_none() && it.mode == Mode::Dhcp && (it.mtu.is_some() || !it.dns.is_empty())
     };
@@ -176,7 +181,7 @@ fn flashed(esp: &Path) -> Content {
     orama_slots::kept::read_file(&device, FILE).map_err(|error| describe(&error))
 }
 
-/// An error if there is no drive, but a device could not be read.
+/// Finds the config drive. Returns an error if none was found and some device could not be read.
 fn search(devices: &[PathBuf]) -> Result<Option<Found>, String> {
     // Without O_NONBLOCK, opening a CD drive waits for its tray.
     let open = |path: &PathBuf| {
@@ -198,7 +203,8 @@ fn search(devices: &[PathBuf]) -> Result<Option<Found>, String> {
         return Ok(found);
     }
     let failed = opened.iter().find(|(path, device)| match device {
-        // Reading an empty CD drive fails too. A blocking open then gives ENOMEDIUM at once, but first closes an open tray.
+        // Reading an empty CD drive fails too. A blocking open detects that case by ENOMEDIUM, but it also
+        // closes an open tray, so it is used only after a failed read.
         Ok(device) => device.has_failed.get() && File::open(path).err().is_none_or(|it| is_failure(&it)),
         Err(error) => is_failure(error),
     });
@@ -218,7 +224,7 @@ pub(super) fn parse_user_data(text: &str) -> Result<Seed, String> {
         }
         return Seed::parse(text);
     };
-    // Whatever type the provider gave a part, its content decides.
+    // A part's declared content type is ignored; its content shows whether it is a seed.
     let has_keys = |text: &str| text.lines().map(str::trim).any(|it| !it.is_empty() && !it.starts_with('#'));
     let texts = parts.iter().map(|part| part.as_str()).filter(|it| has_keys(it) && !is_for_cloud_init(it));
     let (seeds, mistakes): (Vec<_>, Vec<_>) = texts.map(Seed::parse).partition(Result::is_ok);
@@ -233,7 +239,7 @@ fn printable(text: &str) -> String {
     text.chars().filter(|it| !it.is_control()).take(MESSAGE_LIMIT_CHARS).collect()
 }
 
-/// Says on the console what became of a file.
+/// Parses a file, and reports on the console whether it was read or ignored.
 fn usable<T>(
     name: &str,
     content: Content,

@@ -1,4 +1,5 @@
-//! Boots of one machine, with a real FAT boot partition and config drives made by cloud-localds and genisoimage.
+//! Tests the boots of one machine, with a real FAT boot partition and config drives made by cloud-localds and
+//! genisoimage.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -41,7 +42,7 @@ fn signer(wallet: &str) -> String {
     format!("[update]\nsigners = ['{wallet}']\n")
 }
 
-/// Console and power switch.
+/// A fake console and power switch that records all output.
 #[derive(Default)]
 struct Said(watch::Sender<String>);
 
@@ -74,7 +75,7 @@ struct Boot {
 }
 
 impl Boot {
-    /// The owner, and the first release signer.
+    /// Returns the owner and the first release signer.
     fn trusts(&self) -> [String; 2] {
         let owner = self.config.owner.as_ref().map(|owner| owner.wallet);
         [owner, self.config.trust().map(|trust| trust.signers[0])]
@@ -104,7 +105,7 @@ impl Machine {
         machine
     }
 
-    /// Enrolled by a release that has its owner only in its image.
+    /// Returns a machine that was enrolled by a release that has its owner only in its image.
     fn of_previous_release(agent_toml: &str) -> Self {
         let machine = Self { is_enrolled: true.into(), ..Self::flashed("") };
         put_previous_release(machine.folder.path(), agent_toml);
@@ -133,7 +134,8 @@ impl Machine {
         self.run(&format!("cloud-localds -f {filesystem} -N network drive user"));
     }
 
-    /// Until the volume is open; the first such boot enrolls the node. A release is known by its `agent.toml`.
+    /// Boots up to the point where the volume is open; the first boot enrolls the node. The text of
+    /// `agent.toml` also serves as the release's root hash.
     async fn boot_with(&self, agent_toml: &str, said: &Arc<Said>) -> Boot {
         let mut config = orama_config::parse(Path::new("agent.toml"), agent_toml).unwrap();
         let devices = ["absent", "esp", "drive"].map(|name| self.at(name)).into();
@@ -315,7 +317,7 @@ fn an_unreadable_record_in_the_volume_is_not_replaced_by_the_boot_partitions() {
     let machine = Machine::flashed(&owner(ALICE));
     machine.boot("");
     let (file, aside) = (machine.at(AGENT_DIRECTORY).join(VOLUME_FILE), machine.at("aside"));
-    // A link is not followed, so it stands in for a read error.
+    // Symbolic links are not followed, so this one causes a read error.
     fs::rename(&file, &aside).unwrap();
     std::os::unix::fs::symlink(&aside, &file).unwrap();
     machine.forge_record(BOB);

@@ -1,5 +1,5 @@
-//! YAML from a config drive as a JSON value whose scalars are all strings. The parser's own loader has no limits, and PID 1
-//! must survive deep nesting and aliases that expand exponentially.
+//! Parses YAML from a config drive into a JSON value whose scalars are all strings. The parser's own loader
+//! has no limits, and PID 1 must survive deep nesting and aliases that expand exponentially.
 
 use std::collections::BTreeMap;
 
@@ -7,27 +7,27 @@ use serde_json::{Map, Value};
 use yaml_rust2::parser::{Event, Parser};
 
 const DEPTH_LIMIT: usize = 16;
-/// Memory for all values, roughly, in bytes. An anchor or alias counts as a copy.
+/// The approximate memory limit for all values, in bytes. Each anchor and alias counts as a copy.
 const SIZE_LIMIT_BYTES: usize = 1 << 20;
 const VALUE_BYTES: usize = 128;
 
 struct Reader<'a> {
     parser: Parser<std::str::Chars<'a>>,
-    /// Each with its size and height.
+    /// The value of each anchor, with its size in bytes and its nesting depth.
     anchors: BTreeMap<usize, (Value, usize, usize)>,
     bytes: usize,
 }
 
-/// The first document; null if there is none.
+/// Parses the first document, or returns null if there is none.
 pub fn parse(text: &str) -> Result<Value, String> {
-    // Text that was pasted from a web page is indented with no-break spaces, which YAML takes for part of a key.
+    // Text pasted from a web page is often indented with no-break spaces, which YAML treats as part of a key.
     let text = text.replace('\u{a0}', " ");
     let mut reader = Reader { parser: Parser::new_from_str(&text), anchors: BTreeMap::new(), bytes: 0 };
     Ok(reader.value(0)?.unwrap_or_default())
 }
 
 impl Reader<'_> {
-    /// `None` at the end of a collection.
+    /// Reads the next value, or returns `None` at the end of a collection or document.
     fn value(&mut self, depth: usize) -> Result<Option<Value>, String> {
         let before = self.bytes;
         let (value, anchor) = match self.parser.next_token().map_err(|error| error.to_string())?.0 {
@@ -69,7 +69,7 @@ impl Reader<'_> {
     }
 }
 
-/// From keys and values in turn. The key `<<` merges another mapping.
+/// Builds a mapping from alternating keys and values. The key `<<` merges in another mapping.
 fn mapping(items: Vec<Value>) -> Map<String, Value> {
     let (mut own, mut merged, mut items) = (Map::new(), Map::new(), items.into_iter());
     while let (Some(key), Some(value)) = (items.next(), items.next()) {

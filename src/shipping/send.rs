@@ -1,4 +1,4 @@
-//! Lines on the wire: syslog (RFC 5424, framed by octet count) or Loki's push API.
+//! Sends log lines as syslog (RFC 5424, framed by octet count) or through Loki's push API.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,10 +14,10 @@ use tokio_rustls::TlsConnector;
 
 use super::Line;
 
-/// Facility daemon, severity informational.
+/// The syslog priority for facility daemon and severity informational.
 const PRIORITY: u8 = 30;
 
-/// The kind of error with which Loki refuses the login or the URL. Waiting does not help then.
+/// The error kind for Loki refusing the login or the URL, which retrying will not fix.
 pub const MISCONFIGURED: io::ErrorKind = io::ErrorKind::InvalidInput;
 
 pub trait Stream: AsyncRead + AsyncWrite + Unpin {}
@@ -50,11 +50,12 @@ impl Sender {
         })
     }
 
-    /// What stays in `lines` is worth another try.
+    /// Sends the lines. Those left in `lines` afterwards should be retried.
     pub async fn send(&mut self, node: &str, lines: &mut Vec<Line>) -> io::Result<()> {
         match self {
             Self::Syslog { host, port, tls, open } => {
-                // A receiver says nothing but that it has closed, and the first write behind that would be lost.
+                // A syslog receiver sends no data, so a readable stream has been closed. Reconnect now, since
+                // the first write to a closed stream would be silently lost.
                 open.take_if(|stream| stream.read_u8().now_or_never().is_some());
                 let mut stream = match open.take() {
                     Some(stream) => stream,
@@ -79,7 +80,8 @@ impl Sender {
                 let body = json!({ "streams": streams.into_iter().map(stream).collect::<Vec<_>>() });
                 let answer = logged_in(client.post(&*url), login).send_json(&body).await;
                 let status = answer.map_err(|error| io::Error::other(error.to_string()))?.status();
-                // Too old or too large: they would block all behind them for ever.
+                // Also drop lines that Loki rejects as too old or too large, or they would block the queue
+                // for ever.
                 if matches!(status.as_u16(), 200..300 | 400 | 413) {
                     lines.clear();
                 }
