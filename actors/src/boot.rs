@@ -1,5 +1,6 @@
-//! BootActor: carries out what `lifecycle/machine.rs` decides, by messages to the other actors, and publishes phase and
-//! reason to console, log and facts. Owns the order of things; does none of them itself but reading the header.
+//! The boot actor carries out the decisions of `lifecycle/machine.rs`, mostly by sending messages to other
+//! actors, and publishes the phase and its reason to the console, the log and the facts. Its only own I/O on
+//! the disk is to read, mark and erase the LUKS2 header.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -53,15 +54,16 @@ pub struct BootActor {
     enrolled: Option<Enrolled>,
 }
 
-/// What the header said, shared with the actors that need it.
+/// The early state from the LUKS2 header, shared with the actors that need it.
 #[derive(Clone)]
 pub struct Enrolled {
     pub state: Arc<EarlyState>,
     pub sealed: Arc<SealedRecord>,
 }
 
-/// Marks the header, stops everything, erases key slots and header, and reboots blank. Answered once the mark is durable
-/// and the guardians have deleted its shares or timed out: the gateway then removes the node from WireGuard.
+/// Makes the node leave its cluster: it marks the header, stops everything, erases the key slots and the
+/// header, and reboots blank. The reply comes once the mark is durable and the guardians have deleted the
+/// node's shares or timed out, because the gateway then removes the node from WireGuard.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), LeaveRefused>")]
 pub struct Leave {
@@ -76,7 +78,7 @@ pub enum LeaveRefused {
     Mark(String),
 }
 
-/// Everything that `GET /v1/agent/status` needs and that is not a property of the machine or the image.
+/// Asks for the part of `GET /v1/agent/status` that is not a property of the machine or the image.
 #[derive(Debug, Message)]
 #[rtype(result = "NodeStatus")]
 pub struct GetStatus;
@@ -123,7 +125,7 @@ impl BootActor {
     fn publish(&self) {
         let (phase, reason) = (self.state.phase, self.state.reason.as_str());
         self.links.facts.set_phase(phase, reason);
-        // What the console shows is in the agent's log too.
+        // Console lines also go to the agent's log, so this needs no separate log call.
         self.console.line(&format!("phase {}: {reason}", phase.name()));
     }
 
@@ -206,7 +208,8 @@ impl Handler<Leave> for BootActor {
         let volume = Arc::clone(&self.volume);
         let custody = self.links.custody.clone();
         let mark = async move {
-            // A node whose record cannot be read leaves all the same, and says what it could not do.
+            // Let the custody actor read the header first, so that it knows which guardians have shares. If
+            // that times out, the node still leaves, and warns that shares may be left behind.
             let _ = tokio::time::timeout(OPEN_LIMIT, until_answered(|| custody.ask(UntilOpen))).await;
             orama_runtime::blocking(move || volume.mark_leaving()).await
         };

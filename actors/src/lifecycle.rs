@@ -1,5 +1,5 @@
-//! The node's phases, and the messages that drive them. They lie below all actors, so that a sender need not import the
-//! receiver.
+//! The node's phases, and the messages that drive them. This module imports no actor, so that a sender need
+//! not import the receiver.
 
 pub mod machine;
 
@@ -12,8 +12,8 @@ use self::machine::{Event, Exit, Verdict};
 #[rtype(result = "Verdict")]
 pub struct BootEvent(pub Event);
 
-/// Stops the services in reverse order, closes the volume, and then reboots or powers off. The reply comes once the
-/// request is accepted.
+/// Stops the services in reverse order, closes the volume, and then reboots or powers off. The reply comes
+/// once the request is accepted.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), Denied>")]
 pub struct ShutDown {
@@ -25,8 +25,8 @@ pub struct ShutDown {
 #[error("{0}")]
 pub struct Denied(pub String);
 
-/// The volume is open and verified: the receiver reads its state from it and publishes that. No service starts before
-/// the reply. It is repeated after a panic.
+/// Sent once the volume is open and verified. The receiver reads its state from the volume and publishes it.
+/// No service starts before the reply, and the message is repeated if the receiver panics.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct Load;

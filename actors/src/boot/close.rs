@@ -1,4 +1,4 @@
-//! Stops the services and closes the volume before the machine goes down. Neither step can keep it up for ever.
+//! Stops the services and closes the volume before a reboot or power-off. Neither step can block forever.
 
 use super::CLOSE_DOWN_TIMEOUT;
 use crate::describe;

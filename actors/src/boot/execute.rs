@@ -1,5 +1,5 @@
-//! How the boot actor carries out the actions of its machine: which actor is asked what, and which event the answer
-//! becomes. An actor that panics on a request is asked again once its next generation is there.
+//! Carries out the boot machine's actions: each sends a request to an actor and turns the reply into an
+//! event. If that actor panics, the request is repeated once it has restarted.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -19,10 +19,11 @@ use crate::supervise::until_answered;
 use crate::unlock::{Mount, MountProblem, Unlock};
 use crate::wg::{BringUp, mesh_state};
 
-/// How long WireGuard waits for the uplink's address. Its first handshake goes out as it comes up; one that finds no
-/// network is lost, and the next comes 5 s later. A network that takes longer than this is found by those.
+/// How long to wait for the uplink's address before starting WireGuard anyway. WireGuard sends its first
+/// handshake as it comes up, and without a network that is lost and costs 5 s until the next one. A slower
+/// network is picked up by those retries.
 const NETWORK_LIMIT: Duration = Duration::from_secs(30);
-/// How long the announcement of a reboot may hold it up.
+/// How long a reboot may be delayed by announcing it to the guardians.
 pub(crate) const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl BootActor {
@@ -60,7 +61,8 @@ impl BootActor {
             Err(why) => return Event::Probed(Found::Damaged { why }),
         };
         if self.links.facts.node().volume_ready {
-            // This actor was made anew while the node was up; identity and token are known and better than these.
+            // This actor was restarted while the node was up. The facts already hold an identity and a token
+            // that the volume confirmed, so the header's must not replace them.
             self.enrolled = Some(enrolled);
             return Event::Probed(Found::StillMounted);
         }
@@ -124,7 +126,8 @@ impl BootActor {
         let console = Arc::clone(&self.console);
         let close = async move {
             if comes_back {
-                // So that the holders of the key give it back at once. Without them it takes longer; no more.
+                // Guardians that expect the reboot release their shares at once. If the announcement fails,
+                // the next unlock only takes longer.
                 let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, links.custody.ask(AnnounceReboot)).await;
             }
             let stopped = stop_services(&links.services, &links.facts, &why);
@@ -143,7 +146,7 @@ impl BootActor {
         let volume = Arc::clone(&self.volume);
         let erase = async move {
             match orama_runtime::blocking(move || volume.erase()).await {
-                // Not marked: it was erased by a generation of this actor that did not live to hear it.
+                // `NotMarked` means that the header was erased just before this actor was restarted.
                 Ok(Ok(()) | Err(LeaveError::NotMarked { .. })) => Event::Erased,
                 Ok(Err(error)) => Event::EraseFailed { why: describe(&error) },
                 Err(_) => Event::EraseFailed { why: "a blocking volume call panicked".into() },
@@ -153,7 +156,7 @@ impl BootActor {
     }
 
     pub(super) fn exit(&self, exit: Exit, why: &str) {
-        // The power port says so on the console: other ways to the end of a node go through it too.
+        // The power port prints the reason on the console, because other shutdown paths use it too.
         match exit {
             Exit::Reboot => self.power.reboot(why),
             Exit::PowerOff => self.power.power_off(why),
@@ -166,7 +169,8 @@ impl BootActor {
         }));
     }
 
-    /// What a restarted boot actor must not forget: a node on its way down stays on its way down.
+    /// Returns the event that resumes an interrupted reboot, power-off or leave after this actor has
+    /// restarted.
     pub(super) fn resumed(&self) -> Option<Event> {
         let node = self.links.facts.node();
         let exit = match node.phase {
@@ -189,7 +193,8 @@ impl BootActor {
     }
 }
 
-/// Asks the guardians to delete the shares of a node that leaves. False if they were not asked; it leaves anyway.
+/// Asks the guardians to delete the shares of this leaving node. Returns false if they could not be asked, in
+/// which case the node still leaves.
 pub(super) async fn withdraw_shares(links: Links) -> bool {
     let limit = WITHDRAW_LIMIT + Duration::from_secs(1);
     matches!(tokio::time::timeout(limit, links.custody.ask(WithdrawShares)).await, Ok(Ok(true)))

@@ -1,10 +1,10 @@
-//! The phases of a node, as a pure function `step(state, event) -> state, actions, verdict`.
-//! Reads no clock, touches no file, knows no actix. Time reaches it only as events of timers that its own
-//! actions asked for; what the actions mean in detail is the boot actor's business.
+//! The phases of a node, as a pure function `step(state, event) -> state, actions, verdict`. It reads no
+//! clock, touches no file and does not use actix. Time reaches it only through the timers that its own
+//! actions request. The boot actor carries out the actions.
 
 use std::time::Duration;
 
-/// Pause before the disk or the WireGuard interface is tried again: long enough to read the console.
+/// The pause before a failed disk or WireGuard operation is retried. It is long enough to read the console.
 pub const RETRY: Duration = Duration::from_secs(5);
 const ERASING: &str = "erasing the key slots and the header";
 
@@ -19,13 +19,13 @@ const ERASING: &str = "erasing the key slots and the header";
 ///    │               WaitingForPeers    ▼                              │
 ///    │               WaitingForOwner                                   │
 ///    └──────────────────────────────► Degraded                         │
-///         header damaged                (for good; status only)        │
+///         header damaged                (until reboot; status only)    │
 ///                                                                      ▼
-///   every phase ── reboot, power off ─────────────────► Rebooting, PoweringOff
+///   all but Provisioning, Leaving ── reboot, power off ► Rebooting, PoweringOff
 ///   Running, or a header that is marked ──► Leaving ── erased ──► reboot, blank
 /// ```
-/// A node whose header does not say clearly that it was never enrolled cannot reach `Provisioning`,
-/// and nothing reaches `StartingServices` but through a mounted volume. From `Unlocking` on the guardian serves.
+/// A node reaches `Provisioning` only if its header clearly shows that it is not enrolled, and reaches
+/// `StartingServices` only with a mounted volume. The guardian runs from `Unlocking` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
     Starting,
@@ -39,14 +39,14 @@ pub enum Phase {
     StartingServices,
     Running,
     Degraded,
-    /// For good: everything is stopped, and the header erased.
+    /// The node is leaving its cluster permanently: everything is stopped, and the header is erased.
     Leaving,
     Rebooting,
     PoweringOff,
 }
 
 impl Phase {
-    /// The name in status, on the console and in the log.
+    /// Returns the name that is shown in the status, on the console and in the log.
     pub fn name(self) -> &'static str {
         match self {
             Self::Starting => "starting",
@@ -66,17 +66,17 @@ impl Phase {
         }
     }
 
-    /// True when the volume is mounted and its early state was found genuine.
+    /// Returns whether the volume is mounted and its early state has been verified.
     pub fn may_run_services(self) -> bool {
         matches!(self, Self::StartingServices | Self::Running)
     }
 
-    /// True when the guardian may run although the volume is not mounted yet.
+    /// Returns whether the guardian may run although the volume is not mounted yet.
     pub fn serves_early(self) -> bool {
         matches!(self, Self::Unlocking | Self::WaitingForPeers | Self::WaitingForOwner | Self::Mounting)
     }
 
-    /// True when the node is on its way down and takes no further orders.
+    /// Returns whether the node is shutting down and accepts no further commands.
     pub fn is_going_down(self) -> bool {
         matches!(self, Self::Leaving | Self::Rebooting | Self::PoweringOff)
     }
@@ -92,20 +92,20 @@ pub enum Exit {
 /// What the data partition's header says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// No header, or one that provisioning never committed.
+    /// There is no header, or provisioning never committed it.
     NotEnrolled {
         why: String,
     },
     Enrolled {
         node_id: String,
     },
-    /// There is something, and it cannot be read: never reformatted.
+    /// There is a header, but it cannot be used. Such a partition is never reformatted.
     Damaged {
         why: String,
     },
-    /// It is marked for being erased.
+    /// The header is marked for erasure.
     Leaving,
-    /// Only after a restart of the actor: the volume is mounted and was found genuine before.
+    /// The boot actor has restarted, and the volume is already mounted and verified.
     StillMounted,
 }
 
@@ -128,12 +128,12 @@ pub enum Event {
     MeshFailed {
         why: String,
     },
-    /// Guardians are being asked.
+    /// The unlock actor is asking the guardians for shares.
     Gathering {
         needed: u8,
         holders: u8,
     },
-    /// Too few good shares; `why` names every guardian and the next try.
+    /// There are too few valid shares. `why` lists each guardian's response and the time of the next attempt.
     Waiting {
         why: String,
     },
@@ -149,19 +149,19 @@ pub enum Event {
     EarlyStateEdited {
         why: String,
     },
-    /// Every service was started, failed or refused.
+    /// Every service has started, has failed, or has a rejected profile.
     AllSpawned,
-    /// All services are told to stop, by somebody who leaves the node up.
+    /// All services are being stopped, but the node stays up.
     ServicesStopped {
         why: String,
     },
-    /// They shall run again.
+    /// The stopped services should start again.
     StartServices,
     ShutDown {
         exit: Exit,
         why: String,
     },
-    /// The header is marked: whatever happens now, the node leaves its cluster.
+    /// The header is marked, so the node leaves its cluster whatever happens next.
     Leave {
         why: String,
     },
@@ -169,7 +169,7 @@ pub enum Event {
     EraseFailed {
         why: String,
     },
-    /// Services are stopped and the volume is closed, or the time for that is over.
+    /// The services are stopped, and closing the volume has finished or timed out.
     Closed,
     /// A pause that an action asked for is over.
     RetryDue,
@@ -182,20 +182,20 @@ pub enum Action {
     Retry,
     OpenEnrollment,
     BringUpMesh,
-    /// Start the one service that needs nothing of the volume: the guardian, whose shares others wait for.
+    /// Start the guardian, which does not need the volume and keeps shares that other nodes wait for.
     StartEarly,
     /// Gather shares and open the volume, for as long as it takes.
     Unlock,
     /// Mount the open volume and check the early state's MAC.
     Mount,
     StartServices,
-    /// Stop what was started early: what it gave out was edited.
+    /// Stop the guardian, because the header whose shares it serves has been tampered with.
     StopEarly {
         why: String,
     },
-    /// Stop services in reverse, unmount, close; then [`Event::Closed`].
+    /// Stop the services in reverse order, unmount and close the volume, and then send [`Event::Closed`].
     CloseDown,
-    /// Overwrite key slots and header; then [`Event::Erased`] or [`Event::EraseFailed`].
+    /// Overwrite the key slots and the header, and then send [`Event::Erased`] or [`Event::EraseFailed`].
     Erase,
     Exit {
         exit: Exit,
@@ -206,11 +206,11 @@ pub enum Action {
     AnnounceSpawned,
 }
 
-/// What became of the event.
+/// Whether the machine accepted an event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Accepted,
-    /// It says what is known already, or comes late.
+    /// The event is a duplicate, or belongs to a phase that is over.
     Ignored,
     Denied(String),
 }
@@ -220,7 +220,7 @@ pub struct State {
     pub phase: Phase,
     /// Why the node is in this phase and what it waits for.
     pub reason: String,
-    /// How the node goes down, once it does.
+    /// Whether the node reboots or powers off, once a shutdown has begun.
     pub exit: Option<Exit>,
 }
 
@@ -237,7 +237,7 @@ pub struct Step {
     pub verdict: Verdict,
 }
 
-/// The whole machine.
+/// Returns the next state, the actions to carry out, and the verdict on `event`.
 pub fn step(state: &State, event: Event) -> Step {
     match event {
         Event::Started => match state.phase {
@@ -415,7 +415,7 @@ fn shut_down(state: &State, exit: Exit, why: String) -> Step {
         return state.ignore();
     }
     if state.phase == Phase::Provisioning {
-        // Harmless for the data (nothing is committed), but the operator's enrollment would fail half-way.
+        // A shutdown would lose no data, as nothing is committed, but the enrollment would fail halfway.
         return state.deny("the volume is being provisioned".into());
     }
     let phase = match exit {

@@ -161,8 +161,9 @@ fn any_event() -> impl Strategy<Value = Event> {
 }
 
 proptest! {
-    /// Any order of events: services start only after a mount or a finished provisioning, provisioning is only
-    /// begun on a header that said "not enrolled", degraded and leaving are not left.
+    /// For any order of events, services start only after a mount or a finished provisioning, and
+    /// provisioning begins only if the header said "not enrolled". A node that is degraded or shutting down
+    /// never returns to normal operation.
     #[test]
     fn no_order_of_events_breaks_the_rules(events in proptest::collection::vec(any_event(), 0..60)) {
         let mut state = State::default();
