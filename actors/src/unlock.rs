@@ -1,6 +1,6 @@
-//! UnlockActor: everything that is done with the volume key. Provisions a new volume, opens an enrolled one with
-//! shares from guardians, mounts it and checks its early state, closes it. Volume calls block and run on blocking
-//! threads. Decides no phase: it tells the boot actor what happens.
+//! The unlock actor opens and closes the data volume. It provisions a new volume, or unlocks an enrolled one
+//! with shares from guardians or a key from the owner, mounts it and verifies its early state. Volume calls
+//! run on blocking threads. It only reports events; the boot actor decides the phase.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};
 pub use recovery::GetRecoveryKey;
 pub use scrub::scrub_periodically;
 
-/// Whom the actor speaks to.
+/// The actors that this one sends messages to.
 #[derive(Clone)]
 pub struct Links {
     pub boot: Outlet<BootEvent>,
@@ -57,15 +57,17 @@ pub struct UnlockActor {
     pub(crate) console: Arc<dyn Console>,
     pub(crate) settings: UnlockSettings,
     has_port_fallback: bool,
-    /// While the node waits for somebody's shares or for its owner, and after.
+    /// The state of an unlock by the owner. It is set when an unlock begins, and stays set afterwards.
     owner: Option<owner::OwnerWait>,
-    /// A key that the owner brought although guardians have it: for the custody actor, once the volume is mounted.
+    /// The key, if the owner supplied it although guardians keep it. `Mount` stores it in the volume for the
+    /// custody actor's next reshare.
     recovered: Option<owner::Kept>,
-    /// One opening at a time: the owner may bring the key while enough guardians answer.
+    /// Serializes attempts to open the volume, since the owner may supply the key just as enough shares
+    /// arrive.
     opening: Arc<Mutex<()>>,
     ownership: Option<Arc<Ownership>>,
     readers: Vec<Outlet<Load>>,
-    /// `Close` came after the last `Mount` or `Provision`, which may still be under way.
+    /// Whether `Close` came after the last `Mount` or `Provision`, which may still be under way.
     is_closed: bool,
 }
 
@@ -77,28 +79,29 @@ pub struct UnlockSettings {
     pub owner: Option<Address>,
 }
 
-/// Gathers shares and opens the volume, for as long as it takes. Progress goes to the boot actor and the facts.
+/// Gathers shares and opens the volume, however long that takes. Progress is reported to the boot actor and
+/// in the facts.
 #[derive(Clone, Message)]
 #[rtype(result = "()")]
 pub struct Unlock {
     pub state: Arc<EarlyState>,
 }
 
-/// Mounts the open volume, checks the header's record against the key inside, takes the API token from it, and
-/// has its state loaded.
+/// Mounts the open volume, verifies the header's MAC with the key inside the volume, reads the API token, and
+/// has the other actors load their state.
 #[derive(Clone, Message)]
 #[rtype(result = "Result<(), MountProblem>")]
 pub struct Mount {
     pub sealed: Arc<SealedRecord>,
 }
 
-/// Makes the volume of a new node and enrolls it. Answered when the record of enrollment is on the disk; what failed
-/// before that left the node as it was, with the volume closed.
+/// Creates the volume of a new node and enrolls the node. The reply comes when the early state is in the
+/// header. After an earlier failure the node is still not enrolled, and its volume is closed.
 #[derive(Message)]
 #[rtype(result = "Result<(), ProvisionError>")]
 pub struct Provision {
     pub setup: NodeSetup,
-    /// Takes the name of each step at its begin.
+    /// Receives the name of each step as it begins.
     pub progress: mpsc::Sender<String>,
 }
 
@@ -110,7 +113,7 @@ pub enum MountProblem {
     Files(#[source] VaultError),
     #[error(transparent)]
     Edited(MacMismatch),
-    /// Something else than this node wrote it.
+    /// The shares that the header stores for other nodes were not written by this node.
     #[error("cannot verify the shares stored in the header")]
     HeldEdited(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("cannot read the shares stored in the header")]
@@ -119,7 +122,7 @@ pub enum MountProblem {
     Panicked,
 }
 
-/// Unmounts and closes the volume; fine when it is not open.
+/// Unmounts and closes the volume. It is not an error if the volume is not open.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "Result<(), CloseProblem>")]
 pub struct Close;
@@ -177,7 +180,8 @@ impl Handler<Unlock> for UnlockActor {
         if let Ok(key) = orama_mesh::PrivateKey::from_base64(state.wireguard.private_key.expose()) {
             self.links.facts.set_wireguard_key(key.public());
         }
-        // Before any service starts. A failure raises an alarm; staying locked would not mend it.
+        // Apply the limits on peers before the volume's services start. A failure only raises an alarm,
+        // because staying locked would not fix it.
         let limited = Limits::of(&state).enforce(&self.links.wg, &self.links.facts);
         let opened = self.open(state);
         Box::pin(limited.into_actor(self).then(|_, _, _| opened))
@@ -225,7 +229,8 @@ impl Handler<Mount> for UnlockActor {
         let verified = mounted.into_actor(self).map(|result, actor, _| {
             let (result, recovered) = result.unwrap_or((Err(MountProblem::Panicked), None));
             let (token, genuine) = result.inspect_err(|_| actor.recovered = recovered)?;
-            // Also if the header was edited: this token is the volume's own, and the operator needs it to ask why.
+            // Use the token even if the header was tampered with: it comes from the volume, and the operator
+            // needs it to investigate.
             actor.take_token(&token);
             genuine
         });
@@ -248,7 +253,7 @@ impl Handler<Provision> for UnlockActor {
         let work = async move {
             let (token, limits) =
                 provision::provision(&volume, &*console, owner, client, setup, progress).await?;
-            // The node is enrolled either way, and a failure raises an alarm.
+            // The node is enrolled even if the limits cannot be applied. Such a failure raises an alarm.
             let _ = limits.enforce(&links.wg, &links.facts).await;
             Ok::<_, ProvisionError>(token)
         };
@@ -258,7 +263,8 @@ impl Handler<Provision> for UnlockActor {
             actor.take_token(&token);
             actor.links.facts.set_enrolled_now();
             actor.load().map(|(), actor, _| {
-                // From here, because the node is enrolled even if the sender is gone.
+                // This actor notifies the boot actor itself, since the node is enrolled even if the sender of
+                // `Provision` is gone.
                 let _ = actor.links.boot.tell(BootEvent(Event::Provisioned));
                 Ok(())
             })
@@ -310,8 +316,9 @@ impl UnlockActor {
     }
 }
 
-/// Mounts, then judges the header by the key inside the volume. A key that the owner brought is left there for the next
-/// split: power may go before it is made.
+/// Mounts the volume, and verifies the header with the MAC key inside it. Returns the API token and the
+/// result of that check. A key that the owner supplied is stored in the volume, because the power may fail
+/// before the next reshare.
 fn mount(
     volume: &dyn DataVolume,
     sealed: &SealedRecord,
@@ -332,7 +339,7 @@ fn mount(
     Ok((token, genuine))
 }
 
-/// The same for what the guardian has given out until now.
+/// Verifies the MAC of the header's shares, which this node's guardian has been serving unverified until now.
 fn held_is_genuine(volume: &dyn DataVolume, mac_key: &MacKey) -> Result<(), MountProblem> {
     match volume.read_held() {
         Ok(None) => Ok(()),

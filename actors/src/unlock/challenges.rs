@@ -1,16 +1,18 @@
-//! Challenges for the owner's wallet: random, used once, few at a time and short-lived; and a limit on how often keys
-//! are tried. Pure: time and random bytes are passed in.
+//! The challenges that the owner's wallet signs, and a rate limit on trying keys. Challenges are random,
+//! single-use, short-lived and limited in number. The caller passes in the time and the random bytes.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use subtle::ConstantTimeEq;
 
-/// How long a challenge may be answered: enough to carry the text to a hardware wallet and the signature back.
+/// How long a challenge is valid. It leaves time to carry the text to a hardware wallet and the signature
+/// back.
 pub const LIFETIME: Duration = Duration::from_secs(600);
-/// Most challenges that are open at a time; a further one takes the place of the oldest.
+/// The maximum number of open challenges. A further one replaces the oldest.
 pub const OPEN_MAX: usize = 4;
-/// Between two tries of a key: a try costs a key derivation, and nobody mistypes a sealed key.
+/// The minimum time between two tries of a key. Each costs a key derivation, and no legitimate client needs a
+/// quick retry, since sealed keys are not typed.
 pub const TRY_EVERY: Duration = Duration::from_secs(1);
 
 pub type Challenge = [u8; 32];
@@ -32,14 +34,14 @@ pub enum TooSoon {
 /// Which challenges are open, and whether a key may be tried now.
 #[derive(Debug, Default)]
 pub struct Challenges {
-    /// Oldest first.
+    /// The open challenges with their expiry times, oldest first.
     open: VecDeque<(Challenge, Instant)>,
     trying: bool,
     last_try: Option<Instant>,
 }
 
 impl Challenges {
-    /// Opens a challenge of these random bytes.
+    /// Issues `random` as a new challenge.
     pub fn give(&mut self, random: Challenge, now: Instant) {
         self.expire(now);
         while self.open.len() >= OPEN_MAX {
@@ -48,14 +50,14 @@ impl Challenges {
         self.open.push_back((random, now + LIFETIME));
     }
 
-    /// Uses the challenge up: whatever comes of it, it is good no second time.
+    /// Consumes the challenge, so that it cannot be used again whatever the outcome.
     pub fn take(&mut self, challenge: &Challenge, now: Instant) -> Result<(), ChallengeError> {
         self.expire(now);
         let found = self.open.iter().position(|(open, _)| bool::from(open.ct_eq(challenge)));
         found.and_then(|index| self.open.remove(index)).map(drop).ok_or(ChallengeError::Unknown)
     }
 
-    /// Whether a key may be tried now.
+    /// Checks whether a key may be tried now.
     pub fn may_try(&self, now: Instant) -> Result<(), TooSoon> {
         match self.last_try {
             _ if self.trying => Err(TooSoon::Busy),

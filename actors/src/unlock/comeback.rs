@@ -1,6 +1,6 @@
-//! Notices that a holder whose share is missing came up: WireGuard made a new handshake with it since it was asked. Saves
-//! up to 16 s after a power cut of several nodes. Never more than once per pause, and a second after the handshake, as a
-//! node's guardian comes a moment after its tunnel.
+//! Detects that a guardian whose share is missing has come back, by a new WireGuard handshake since it was
+//! asked. That ends the retry pause early, and saves up to 16 s after a power cut of several nodes. It fires
+//! at most once per pause, and a second after the handshake, as a guardian starts just after its tunnel.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -13,12 +13,13 @@ use crate::wg::{GetWireguard, WgActor};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Returns when one of those who gave no good share when they were asked was heard since; never, when none is.
+/// Waits until a guardian that gave no valid share has made a handshake since `asked`, and returns its
+/// address. If none does, this never returns.
 pub(super) async fn somebody(wg: &Link<WgActor>, unlock: &UnlockStatus, asked: Instant) -> Ipv4Addr {
     let missing = missing(unlock);
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        // A mesh that cannot be read now is read again; the pause ends by itself all the same.
+        // A failed read is simply repeated. The caller's pause ends on its own timer regardless.
         if let Ok(Ok(status)) = wg.ask(GetWireguard).await
             && let Some(address) = heard_since(&status, &missing, orama_runtime::elapsed(asked))
         {
@@ -32,8 +33,8 @@ fn missing(unlock: &UnlockStatus) -> BTreeSet<Ipv4Addr> {
     missing.filter_map(|guardian| guardian.wg_ip.parse().ok()).collect()
 }
 
-/// The first of these addresses whose peer made a handshake at least a second ago and not before `elapsed`, to the second
-/// in which WireGuard's age is told.
+/// Returns the first `missing` address whose last handshake is between one second and `elapsed` old. Ages are
+/// compared in whole seconds, as the status reports them.
 fn heard_since(
     status: &WireguardStatus,
     missing: &BTreeSet<Ipv4Addr>,

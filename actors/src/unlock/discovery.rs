@@ -1,6 +1,6 @@
-//! Finds out which peers of a sealed push can keep shares, before anything is formatted. Upstream's gateway
-//! lists every row of its peer table: hosts that have not learned of this node yet, leftovers of failed
-//! enrollments, and other OramaOS nodes, which it never notifies.
+//! Finds out which peers of a sealed-push enrollment can keep shares, before anything is formatted.
+//! Upstream's gateway lists every row of its peer table. That includes hosts that have not learned of this
+//! node yet, leftovers of failed enrollments, and other OramaOS nodes, which it never notifies.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,11 @@ use orama_mesh::PrivateKey;
 use super::UnlockActor;
 use crate::shares::GuardianClient;
 
-/// An attempt takes up to six requests, so this pause keeps below a guardian's 120 a minute.
+/// The pause between two attempts. Each takes up to six requests, so this stays below a guardian's limit of
+/// 120 per minute.
 const ASK_AGAIN: Duration = Duration::from_secs(4);
 
-/// Answered with the peers whose guardians serve this node, when all do or the time is up.
+/// Asks which peers run a guardian that serves this node. The reply comes when all do, or after `limit`.
 #[derive(Message)]
 #[rtype(result = "Result<Found, TooFewGuardians>")]
 pub(crate) struct FindGuardians {
@@ -64,10 +65,12 @@ impl Handler<FindGuardians> for UnlockActor {
                     }
                 }
             }
-            // A passing outage must not leave the key without a spare share.
+            // If a host is absent, require one more guardian, so that a brief outage still leaves a spare
+            // share.
             require(guardians.len(), usize::from(K_MIN) + usize::from(!absent_hosts.is_empty()))?;
             if !absent_hosts.is_empty() {
-                // As in a reshare, an attacker who blocks most hosts must not thereby choose the guardians.
+                // Require a majority of the hosts, as a reshare does, so that an attacker who blocks most of
+                // them cannot choose the guardians.
                 let hosts = guardians.iter().filter(|peer| is_host(peer)).count();
                 let all_hosts = hosts + absent_hosts.len();
                 require(hosts, all_hosts / 2 + 1)?;
@@ -77,7 +80,8 @@ impl Handler<FindGuardians> for UnlockActor {
     }
 }
 
-/// Upstream's own hosts have libp2p ids; other rows are named after their address.
+/// Returns whether the peer is one of upstream's own hosts. Those have libp2p ids, while other peers are
+/// named after their address.
 fn is_host(peer: &Guardian) -> bool {
     peer.node_id != orama_protocol::node_id(peer.wg_ip)
 }
@@ -86,7 +90,8 @@ fn require(found: usize, needed: usize) -> Result<(), TooFewGuardians> {
     if found < needed { Err(TooFewGuardians { found, needed }) } else { Ok(()) }
 }
 
-/// Listing secrets tests the tunnel, the session and the proof, and changes nothing.
+/// Waits up to `limit` for the peer's guardian. Listing secrets tests the tunnel, the session and this node's
+/// proof of identity without changing anything.
 async fn wait_for(client: &GuardianClient, peer: &Guardian, limit: Duration) -> Result<(), Failure> {
     let began = orama_runtime::now();
     loop {

@@ -1,5 +1,6 @@
-//! Asks guardians until the volume is open: one round asks all open holders in parallel and ends at the first moment
-//! when there are enough good shares. Publishes every answer; the key lives only from combining to opening.
+//! Asks guardians for shares until the volume is open. Each round asks all guardians whose share is missing
+//! in parallel, and ends as soon as there are enough valid shares. Every response is published in the status.
+//! The key is in memory only between combining the shares and opening the volume.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +22,15 @@ use crate::lifecycle::machine as boot;
 use crate::ports::Console;
 use crate::shares::{Asks, GuardianClient, ask_all};
 
-/// Largest part of a pause that jitter adds or takes: nodes that lost power together shall not ask together.
+/// The largest fraction by which jitter changes a pause, so that nodes that lost power together do not retry
+/// together.
 const JITTER: f64 = 0.2;
 
-/// Shortest pause for the sake of a guardian that releases its share soon. A round takes up to six requests
-/// at each guardian, so these rounds take at most 90 of the 120 that it allows in a minute.
+/// The shortest pause when a guardian's hold is about to end. A round makes up to six requests to each
+/// guardian, so such rounds use at most 90 of the 120 requests that it allows per minute.
 const RELEASE_PAUSE_MIN: Duration = Duration::from_secs(4);
 
-/// Stands while the volume does not open with the shares.
+/// The name of the alarm that is active while the shares fail to open the volume.
 pub(super) const ALARM: &str = "unlock";
 
 /// What the gathering needs besides the early state.
@@ -50,7 +52,8 @@ impl Gathering {
                     Some(set) => break (key, set),
                     None => "the owner's wallet keeps the volume key".to_owned(),
                 },
-                // The early state checks its key when it is read, so this is not reached; it must not panic either.
+                // This is unreachable, as the key is validated when the header is read. It still must not
+                // panic.
                 Err(error) => format!("wireguard key of the header: {error}"),
             };
             self.tell(boot::Event::Waiting { why });
@@ -61,7 +64,7 @@ impl Gathering {
         let name = secret_name(state.volume_uuid, set.generation());
         let fresh = new_collector(state, set, private_key);
         let mut collector = fresh();
-        // Asked and not yet heard of when there were enough shares.
+        // The requests that were still pending when enough shares had arrived.
         let mut late = Asks::new();
         let (mut machine, mut todo) = State::start();
         let mut asked = orama_runtime::now();
@@ -168,7 +171,7 @@ impl Gathering {
     }
 
     fn tell(&self, event: boot::Event) {
-        // A boot actor between two generations asks us again, and hears the next event.
+        // Losing this event is harmless: a restarted boot actor sends `Unlock` again and gets the next one.
         let _ = self.links.boot.tell(BootEvent(event));
     }
 
@@ -181,14 +184,14 @@ impl Gathering {
     }
 }
 
-/// A pause ends when the first guardian releases its share, but is never so short that one guardian with a strange idea of
-/// time makes the node ask the others more often than they allow.
+/// Shortens a pause so that it ends when the first guardian's hold does. `RELEASE_PAUSE_MIN` keeps a guardian
+/// that reports a wrong time from making this node exceed the others' rate limits.
 fn until_release(pause: Duration, collector: &Collector) -> Duration {
     let release = collector.held_down().map(|seconds| Duration::from_secs(seconds.saturating_add(1)));
     release.map_or(pause, |release| pause.min(release.max(RELEASE_PAUSE_MIN)))
 }
 
-/// Makes empty collectors for the split that opens the volume.
+/// Returns a function that creates empty collectors for this generation of shares.
 fn new_collector(state: &EarlyState, set: &ShareSet, key: PrivateKey) -> impl Fn() -> Collector + 'static {
     let (set, volume, node) = (set.clone(), state.volume_uuid, state.node_id.clone());
     move || {
@@ -197,8 +200,8 @@ fn new_collector(state: &EarlyState, set: &ShareSet, key: PrivateKey) -> impl Fn
     }
 }
 
-/// Asks every holder without a good share, all at once (at most 250, the bound of a share set), and stops at the
-/// first moment when there are enough. Gives back the requests that are still under way then.
+/// Asks all guardians without a valid share in parallel (a share set has at most 250), and stops as soon as
+/// there are enough shares. Returns the requests that are still pending.
 async fn round(
     client: &GuardianClient,
     name: &str,
@@ -223,9 +226,9 @@ async fn round(
     asks
 }
 
-/// Listens to the guardians that were slower than enough others, so that status names one that is down or lies
-/// although nobody had to wait for it. Every share is judged by itself and wiped at once: the key that they would
-/// make together is never in memory again.
+/// Collects the responses that arrive after the unlock, so that the status also names a guardian that is down
+/// or returns a wrong share. Each share is checked alone and wiped at once, so the key can never be
+/// reconstructed from memory again.
 async fn hear_out(facts: Facts, fresh: impl Fn() -> Collector, mut status: UnlockStatus, mut late: Asks) {
     while let Some((index, answer)) = late.next().await {
         let mut one = fresh();
@@ -253,13 +256,13 @@ pub(super) enum OpenProblem {
     Panicked,
 }
 
-/// Opens on a blocking thread, and gives the key back when it was the right one.
+/// Opens the volume on a blocking thread, and returns the key if it was correct.
 pub(super) async fn open_volume(
     volume: &Arc<dyn DataVolume>,
     opening: &Arc<Mutex<()>>,
     key: VolumeKey,
 ) -> Result<VolumeKey, OpenProblem> {
-    // Held by the blocking call itself: one that nobody waits for any more is under way all the same.
+    // The blocking call holds the lock itself, because it keeps running even if this future is dropped.
     let turn = Arc::clone(opening).lock_owned().await;
     let volume = Arc::clone(volume);
     let open = orama_runtime::blocking(move || {

@@ -1,5 +1,5 @@
-//! Between a verified volume and `volume_ready`, which lets services start: the owner is checked against the volume,
-//! and then each actor that keeps state there loads it.
+//! The steps between verifying the volume and setting `volume_ready`, which lets services start. The owner is
+//! checked against the volume, and then each actor that keeps state there loads it.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ impl UnlockActor {
         Self { ownership, readers, ..self }
     }
 
-    /// Waits for as long as it takes: no service may start on an unverified owner or without its settings.
+    /// Verifies the owner, has the readers load, and marks the volume ready. There is no time limit, since no
+    /// service may start with an unverified owner or without its settings.
     pub(super) fn load(&self) -> ResponseActFuture<Self, ()> {
         let (ownership, readers) = (self.ownership.clone(), self.readers.clone());
         let (facts, volume) = (self.links.facts.clone(), Arc::clone(&self.volume));

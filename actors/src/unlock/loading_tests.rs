@@ -32,7 +32,7 @@ impl Handler<Load> for Reader {
     }
 }
 
-/// The end of `Mount` and `Provision`.
+/// Runs only the last step of `Mount` and `Provision`, which is the loading.
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Verified;

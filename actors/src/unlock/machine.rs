@@ -1,5 +1,6 @@
-//! When to ask guardians again, as a pure function `step(state, event)`. Which guardian gave what is the collector's
-//! (orama-keyshare); this machine owns attempts, waiting and what a key that does not open means.
+//! Decides when to ask the guardians again, as a pure function `step(state, event)`. It owns the attempts,
+//! the pauses and the response to a wrong key. The collector of `orama_keyshare` tracks the guardians'
+//! shares.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use orama_keyshare::backoff;
 ///     │  └─too few──► Waiting ◄─┘ wrong key, cannot open
 ///     └────pause over────┘
 /// ```
-/// It never gives up: a node without enough peers waits for them, for ever.
+/// The machine never gives up: a node without enough guardians waits for them forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
     Asking,
@@ -23,19 +24,19 @@ pub enum Phase {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct State {
     pub phase: Phase,
-    /// Attempts since boot, the running one included.
+    /// The number of attempts since boot, including the current one.
     pub attempts: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Event {
-    /// Every guardian that counts has answered.
+    /// Enough shares have arrived, or every guardian has responded or timed out.
     RoundOver {
         enough: bool,
         jitter: f64,
     },
     Opened,
-    /// The header does not take the key that the shares make.
+    /// The key that the shares reconstruct does not open the volume.
     WrongKey {
         jitter: f64,
     },
@@ -50,14 +51,14 @@ pub enum Event {
 pub enum Action {
     Ask,
     OpenVolume,
-    /// Forget all shares: one of them cannot be right although its digest is.
+    /// Discard all shares, since at least one must be wrong although its digest matches.
     Forget,
     Pause(Duration),
     Done,
 }
 
 impl State {
-    /// The state to begin with, and what to do at once.
+    /// Returns the initial state and its first actions.
     pub fn start() -> (Self, Vec<Action>) {
         (Self { phase: Phase::Asking, attempts: 1 }, vec![Action::Ask])
     }

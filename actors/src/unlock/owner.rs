@@ -1,5 +1,5 @@
-//! Opening by the owner: the node gives out a challenge (with the sealed key, while the owner's wallet keeps that), and
-//! opens the volume with a key that comes with the owner's signature over it. No signature, no try of a key.
+//! Unlocking by the owner. The node issues a challenge, together with the sealed key if the owner's wallet
+//! keeps the volume key. It tries a key only if that comes with the owner's signature over the challenge.
 
 use std::sync::Arc;
 
@@ -25,17 +25,17 @@ pub(super) struct Kept {
     pub generation: u64,
 }
 
-/// The wait of one boot.
+/// The state of waiting for the owner's key during one boot.
 pub(super) struct OwnerWait {
     state: Arc<EarlyState>,
-    /// `None`: guardians have the key, and are being asked.
+    /// The volume key, sealed to the owner's wallet. `None` if guardians keep the key and are being asked.
     sealed_key: Option<String>,
     challenges: Challenges,
     opened: Option<oneshot::Sender<()>>,
 }
 
 impl OwnerWait {
-    /// With what hears that the volume is open.
+    /// Returns the new state, and a receiver that fires when the owner has opened the volume.
     pub fn new(state: Arc<EarlyState>, sealed_key: Option<String>) -> (Self, oneshot::Receiver<()>) {
         let (opened, wait) = oneshot::channel();
         (Self { state, sealed_key, challenges: Challenges::default(), opened: Some(opened) }, wait)
@@ -46,34 +46,34 @@ impl OwnerWait {
     }
 }
 
-/// What the wallet has to open, and a fresh challenge.
+/// Asks for the sealed key that the owner's wallet must decrypt, and for a fresh challenge.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<GenesisKey, OwnerRejection>")]
 pub struct GetGenesisKey;
 
-/// A fresh challenge for the recovery key.
+/// Asks for a fresh challenge, for an unlock with the recovery key.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<UnlockChallenge, OwnerRejection>")]
 pub struct GetChallenge;
 
-/// A key, and the owner's answer to a challenge; opens the volume.
+/// Opens the volume with a key and the owner's signature over a challenge.
 #[derive(Message)]
 #[rtype(result = "Result<(), OwnerRejection>")]
 pub struct OwnerUnlock {
     pub key: VolumeKey,
-    /// Which statement was signed.
+    /// The kind of unlock statement that the owner signed.
     pub kind: UnlockKind,
     pub answer: Option<(Challenge, Signature)>,
 }
 
-/// The same for an owner of several wallets, with the signatures of the others.
+/// An [`OwnerUnlock`] for an owner of several wallets, with the signatures of the other wallets.
 #[derive(Message)]
 #[rtype(result = "Result<(), OwnerRejection>")]
 pub struct CosignedUnlock(pub OwnerUnlock, pub Vec<Signature>);
 
 #[derive(Debug, thiserror::Error)]
 pub enum OwnerRejection {
-    /// In words: who has the key, or that nobody needs it now.
+    /// The node is not waiting for this key. The text says why.
     #[error("{0}")]
     NotWaiting(String),
     #[error(
@@ -101,7 +101,7 @@ pub enum OwnerRejection {
 }
 
 impl UnlockActor {
-    /// Waits until somebody brings the key.
+    /// Waits until the owner supplies the key.
     pub(super) fn wait_for_owner(
         &mut self,
         state: Arc<EarlyState>,
@@ -122,7 +122,7 @@ impl UnlockActor {
         self.owner = Some(owner_wait);
         let waiting = async move {
             if wait.await.is_err() {
-                // A later order to unlock took this one's place: whoever gave it is gone.
+                // A later `Unlock` has replaced this one, whose sender is gone. Do not report success.
                 std::future::pending::<()>().await;
             }
         };
@@ -152,13 +152,15 @@ impl UnlockActor {
         }))
     }
 
-    /// The wait that this kind of key ends: the recovery key every one, the genesis key only where it still is the key.
+    /// Returns the pending wait if this kind of key can end it. A recovery key always can, and the genesis
+    /// key only while the wallet still keeps the volume key.
     fn waiting(&mut self, kind: UnlockKind) -> Option<&mut OwnerWait> {
         let wait = self.owner.as_mut().filter(|wait| wait.opened.is_some())?;
         (kind == UnlockKind::Recovery || wait.sealed_key.is_some()).then_some(wait)
     }
 
-    /// Everything that can be judged without the disk. `None`: the node waits for nobody.
+    /// Runs the checks that need no disk access, and begins a try. Returns `None` if the node is not waiting
+    /// for this kind of key.
     fn admit(
         &mut self,
         message: &OwnerUnlock,
@@ -188,7 +190,7 @@ impl UnlockActor {
         wait.challenges.tried(orama_runtime::now());
         match result {
             Ok(key) => {
-                // Nobody waits when guardians were faster, or the node is on its way down: then the key is not needed.
+                // The key is not needed if the guardians were faster or the node is shutting down.
                 let Some(opened) = wait.opened.take() else { return Ok(()) };
                 if let Some(shares) = wait.state.custody.shares() {
                     self.console.line("the owner opens the volume with the recovery key");
@@ -206,7 +208,8 @@ impl UnlockActor {
         }
     }
 
-    /// `Ok(None)` means that the node waits for nobody. The header then says why.
+    /// Passes `answer` on, but turns `Ok(None)`, which means that the node is not waiting, into a rejection
+    /// whose reason is read from the header.
     fn unless_idle<T: 'static>(
         &self,
         answer: Result<Option<T>, OwnerRejection>,
@@ -279,10 +282,10 @@ impl Handler<CosignedUnlock> for UnlockActor {
         }
         let (volume, opening) = (Arc::clone(&self.volume), Arc::clone(&self.opening));
         let (answer, result) = oneshot::channel();
-        // The try belongs to the actor, not to the request: one that is given up must not leave it "trying".
+        // The try runs in the actor's context, so that a cancelled request cannot leave `trying` set forever.
         let tried = async move { open_volume(&volume, &opening, message.key).await };
         context.spawn(tried.into_actor(self).map(|result, actor, _| {
-            // A client that is gone hears it from the status.
+            // A client that has disconnected can read the outcome from the status.
             let _ = answer.send(actor.tried(result));
         }));
         let lost = || Err(OwnerRejection::Open("its actor stopped".into()));

@@ -1,6 +1,7 @@
-//! Makes a node's volume: format, open, filesystem, mount, the agent's files, split, store at every guardian, read
-//! back, and last the record in the header, which is the commit. Whatever fails before it leaves a node that is not
-//! enrolled. Owns the order; each step is a crate's.
+//! Creates a node's volume. It formats and opens it, creates and mounts the file system, writes the agent's
+//! files, splits the key, stores the shares and reads them back. The last step, writing the early state to
+//! the header, is the commit: after any earlier failure the node is not enrolled. This module owns only the
+//! order of the steps, which are implemented in `crates/`.
 
 mod first_shares;
 
@@ -28,10 +29,11 @@ use crate::ports::Console;
 use crate::shares::{DealError, GuardianClient, SplitFor, deal, spare};
 use crate::wg::Limits;
 
-/// The first split of a volume's key.
+/// The generation number of the first split of a volume's key.
 const FIRST_GENERATION: u64 = 1;
 
-/// A configuration that was checked, with the node's own secrets. No Debug, no Clone.
+/// A validated configuration for a new node. It holds the node's secrets, so it is neither `Debug` nor
+/// `Clone`.
 pub struct NodeSetup {
     pub node_id: String,
     pub private_key: PrivateKey,
@@ -40,35 +42,35 @@ pub struct NodeSetup {
     pub peers: Vec<PeerState>,
     pub gateway_url: String,
     pub agent_token: AgentToken,
-    /// Or a worker's credentials.
+    /// The cluster secret, or on a worker its credentials.
     pub cluster_secret: Redacted,
     pub keeper: Keeper,
     pub first: Option<bool>,
     pub cluster: Option<String>,
     pub successions: Option<String>,
-    /// The owner wants the key too.
+    /// Set if the owner asked for a recovery key.
     pub recovery: Option<RecoverySeal>,
 }
 
-/// To whom the new key is sealed once more, and who takes it away. On no node it is kept.
+/// The public key to which the recovery key is sealed, and the channel that delivers it. No node stores it.
 pub struct RecoverySeal {
     pub owner: PublicKey,
     pub give: mpsc::Sender<Recovered>,
 }
 
 pub struct Recovered {
-    /// Text, sealed to the owner's wallet.
+    /// The volume key as text, sealed to the owner's wallet.
     pub sealed_key: String,
     pub volume: [u8; 16],
-    /// Whether it is in safe hands; without that nothing is committed.
+    /// Confirms that the recovery key has been stored safely. Enrollment is not committed without that.
     pub taken: oneshot::Sender<Result<(), String>>,
 }
 
 /// Who keeps the volume key from the start.
 pub enum Keeper {
-    /// At least three, all different.
+    /// At least three distinct guardians.
     Guardians(Vec<Guardian>),
-    /// The owner's wallet, or the sealing key that it named: a genesis node has nobody else yet.
+    /// The owner's wallet or its sealing key, since a genesis node has no guardians yet.
     Wallet(PublicKey),
 }
 
@@ -128,8 +130,8 @@ impl From<DealError> for ProvisionError {
     }
 }
 
-/// Does everything, and closes the volume again when it fails. `progress` takes a step's name at its begin; a
-/// receiver that is gone or full misses steps, no more.
+/// Runs all steps of provisioning, and closes the volume again on failure. `progress` receives each step's
+/// name as it begins. A receiver that is full or gone only misses those names.
 pub(super) async fn provision(
     volume: &Arc<dyn DataVolume>,
     console: &dyn Console,
@@ -143,7 +145,7 @@ pub(super) async fn provision(
     let result = work.run(&client, setup).await;
     if result.is_err() {
         if let Some(name) = work.stored {
-            // Best effort: shares of a volume that never was are noise, but they count against a limit.
+            // Try to delete the orphaned shares. They are useless, but count against the guardians' limits.
             join_all(guardians.iter().map(|guardian| client.delete(guardian.wg_ip, &name))).await;
         }
         let volume = Arc::clone(volume);
@@ -187,11 +189,11 @@ enum Plan {
     Seal(PublicKey),
 }
 
-/// Where the key is now, as the header will say it.
+/// Who keeps the key now, in the form that the header will record.
 struct Kept {
     custody: Custody,
     sealed_key: Option<String>,
-    /// For the console, once it is true for good.
+    /// The line to print on the console after the commit.
     said: String,
 }
 
@@ -201,7 +203,7 @@ struct Work<'a> {
     /// The wallet that the image names.
     owner: Option<Address>,
     progress: mpsc::Sender<String>,
-    /// The secret's name, once a share may be at a guardian.
+    /// The name under which the shares are stored, set once any guardian may have one.
     stored: Option<String>,
 }
 
@@ -216,7 +218,8 @@ impl Work<'_> {
         let key = VolumeKey::generate().map_err(ProvisionError::Key)?;
 
         self.begin("formatting the volume");
-        // An attempt that was cut off may have left its volume open; formatting refuses one that is enrolled.
+        // An interrupted attempt may have left its volume open. An enrolled volume is safe, since `format`
+        // refuses it.
         self.blocking((), |volume, ()| volume.unmount_and_close().map_err(ProvisionError::Leftover)).await?;
         let (key, volume_uuid) =
             self.blocking(key, |volume, key| volume.format(key).map_err(ProvisionError::Format)).await?;
@@ -254,7 +257,8 @@ impl Work<'_> {
         self.begin("writing the record of enrollment");
         let said = kept.said.clone();
         let (state, token) = record(setup, volume_uuid, kept, state_key)?;
-        // From here on the shares stay where they are: a write that fails may have reached the disk all the same.
+        // From here on the shares must not be deleted, since a write that fails may still have reached the
+        // disk.
         self.stored = None;
         let limits = Limits::of(&state);
         self.blocking((state, mac_key), |volume, (state, mac_key)| commit(volume, state, mac_key)).await?;
@@ -262,7 +266,7 @@ impl Work<'_> {
         Ok((token, limits))
     }
 
-    /// Gives every guardian its share, and proves that the stored shares make the key.
+    /// Gives every guardian its share, and verifies that the stored shares reconstruct the key.
     async fn share(
         &mut self,
         client: &GuardianClient,
@@ -295,7 +299,7 @@ impl Work<'_> {
         Ok(Kept { custody: Custody::shared(set), sealed_key: None, said })
     }
 
-    /// Seals the key to the owner's wallet, and leaves it inside the volume for the first split.
+    /// Seals the key to the owner's wallet, and stores a copy inside the volume for the first split.
     async fn seal(&self, owner: &PublicKey, key: VolumeKey) -> Result<Kept, ProvisionError> {
         self.begin("sealing the key to the owner's wallet");
         let sealed = seal_key(owner, key.expose()).map_err(ProvisionError::Seal)?;
@@ -314,7 +318,7 @@ impl Work<'_> {
         let _ = self.progress.try_send(step.to_owned());
     }
 
-    /// Runs a call on a blocking thread and hands the input back with the result.
+    /// Runs `call` on a blocking thread, and returns `input` together with the result.
     async fn blocking<I: Send + 'static, T: Send + 'static>(
         &self,
         input: I,
@@ -326,7 +330,8 @@ impl Work<'_> {
     }
 }
 
-/// Before the commit, so that no enrolled node lacks a recovery key that was asked for.
+/// Delivers the recovery key and waits for its confirmation. This precedes the commit, so that no enrolled
+/// node lacks a recovery key that was requested.
 async fn hand_out(
     give: mpsc::Sender<Recovered>,
     sealed_key: String,
@@ -357,7 +362,7 @@ fn write_files(volume: &dyn DataVolume, setup: &NodeSetup, mac_key: &MacKey) -> 
     write().map_err(ProvisionError::Files)
 }
 
-/// Writes the record. When that fails, the header has the last word on whether it did.
+/// Writes the early state. If that fails, the header is reread, since the write may have reached the disk.
 fn commit(volume: &dyn DataVolume, state: &EarlyState, mac_key: &MacKey) -> Result<(), ProvisionError> {
     let Err(error) = volume.write_early_state(state, mac_key) else { return Ok(()) };
     match volume.probe() {
@@ -407,8 +412,9 @@ fn record(
     Ok((state, setup.agent_token))
 }
 
-/// A peer with nothing but a guardian's address is that guardian. Where the owner admitted each, whoever can be called is a node: lists
-/// of peers have a say over it.
+/// Gives node ids to the peers that have a single address. A peer with a guardian's address is that guardian.
+/// In a cluster with admission by the owner, every peer with an endpoint is also a node. Membership lists can
+/// change only the peers that have a node id.
 fn named(mut peers: Vec<PeerState>, guardians: &[Guardian], admitted: bool) -> Vec<PeerState> {
     for peer in &mut peers {
         let [address] = peer.allowed_ips.as_slice() else { continue };

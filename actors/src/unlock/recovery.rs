@@ -1,5 +1,6 @@
-//! The recovery key: the owner opens a node with it while guardians are waited for in vain, and the key that came so is
-//! left in the volume until it is split anew. And for the first node of a cluster: where the operator gets it from.
+//! The recovery key, with which the owner unlocks a node that cannot gather enough shares. A key supplied
+//! that way stays in the volume until the next reshare. This module also returns the sealed key from the
+//! header, which is how the operator gets the recovery key of a genesis node.
 
 use std::sync::Arc;
 
@@ -10,13 +11,15 @@ use orama_volume::{DataVolume, EarlyState, Probe, uuid_text};
 use super::UnlockActor;
 use super::owner::{OwnerRejection, OwnerWait};
 
-/// What the header keeps for the owner's wallet, also while the volume is open.
+/// Asks for the key that the header keeps sealed to the owner's wallet. It also works while the volume is
+/// open.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "Result<RecoveryKey, OwnerRejection>")]
 pub struct GetRecoveryKey;
 
 impl UnlockActor {
-    /// Lets the owner open the volume while guardians are asked; ends when that happened, and else never.
+    /// Lets the owner unlock the volume while the guardians are being asked. The future completes only if the
+    /// owner does so.
     pub(super) fn await_recovery(&mut self, state: Arc<EarlyState>) -> impl Future<Output = ()> + 'static {
         let (wait, opened) = OwnerWait::new(state, None);
         self.owner = Some(wait);
@@ -27,7 +30,7 @@ impl UnlockActor {
         }
     }
 
-    /// The volume is open, whoever opened it.
+    /// Stops accepting keys from the owner, because the volume is now open.
     pub(super) fn stop_waiting(&mut self) {
         if let Some(wait) = self.owner.as_mut() {
             wait.stop();

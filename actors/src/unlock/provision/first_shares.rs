@@ -11,12 +11,13 @@ use orama_keyshare::{Holder, ShareSeal, ShareSet, VolumeKey};
 use super::{NodeSetup, ProvisionError};
 use crate::shares::{Encoded, GuardianClient, ask_all};
 
-/// How often a guardian that is not reached is asked to store its share, and the pause between.
+/// The number of attempts to store a share at an unreachable guardian, and the pause between them.
 const STORE_ATTEMPTS: u32 = 4;
 const STORE_AGAIN: Duration = Duration::from_secs(2);
 
-/// All of them, in parallel: a guardian that has no share from the start would be a silent loss of redundancy. One that
-/// is not reached is asked again a few times: its side of the mesh may learn of us a moment after the operator's.
+/// Stores the shares in parallel, and fails unless every guardian has its share, as a missing one would be a
+/// silent loss of redundancy. An unreachable guardian is retried, because its end of the mesh may learn of
+/// this node a moment late.
 pub(super) async fn store(
     client: &GuardianClient,
     name: &str,
@@ -42,7 +43,8 @@ async fn store_one(
     for attempt in 1.. {
         match client.put(holder.wg_ip, name, version, envelope).await {
             Ok(()) => return Ok(()),
-            // A version that is there already: stored by an attempt whose answer was lost. Reading back decides.
+            // An earlier attempt whose response was lost may have stored this version. The read-back checks
+            // that.
             Err(Failure::Refused(_)) if unheard => return Ok(()),
             Err(Failure::TimedOut | Failure::Unreachable(_)) if attempt < STORE_ATTEMPTS => unheard = true,
             Err(refusal) => return Err(refusal),
