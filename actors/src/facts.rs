@@ -1,6 +1,6 @@
-//! The view that actors publish to: phase, identity, API token, alarms, running children. It outlives them, so one that
-//! is rebuilt after a panic starts from it. Every value has one writer, named at its setter. Holds no secret but the
-//! digest of the API token and those in the settings.
+//! The shared view that actors publish to: phase, identity, API token, alarms and running children. It
+//! outlives the actors, so one that is restarted after a panic resumes from it. Each setter names its
+//! writers. The only secrets here are token digests and the credentials from the settings.
 
 mod alarms;
 mod decided;
@@ -31,7 +31,7 @@ use crate::refusals::RefusalBook;
 use crate::service::Run;
 use crate::supervise::lock;
 
-/// Most alarms kept; further ones are dropped, the first are what a person needs.
+/// The maximum number of alarms. Later ones are dropped, because the earliest are the most useful.
 pub const ALARMS_MAX: usize = 64;
 
 /// A cloneable handle; all clones see the same facts.
@@ -59,33 +59,33 @@ struct Inner {
     tasks: orama_runtime::Tasks,
 }
 
-/// What a reader may watch for changes.
+/// The facts whose changes a reader can wait for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFacts {
     pub phase: Phase,
     pub reason: String,
-    /// The uplink has had an address since power-on, and the clock its chance to be set.
+    /// Whether the uplink has had an address since power-on, and the first attempt to set the clock is over.
     pub network_up: bool,
     pub identity: Option<Identity>,
-    /// None: the API must not listen.
+    /// The token that the API accepts. While it is `None`, the API must not listen.
     pub api_token: Option<ApiToken>,
-    /// The volume is mounted and its early state was found genuine.
+    /// Whether the volume is mounted and its early state has been verified.
     pub volume_ready: bool,
-    /// Newest last.
+    /// The texts of the active alarms, newest last.
     pub alarms: Vec<String>,
-    /// The others in the cluster, by address.
+    /// The other members of the cluster, sorted by address. Those that are leaving are left out.
     pub members: Vec<Member>,
-    /// Nodes that leave or have left, by node id.
+    /// The nodes that are leaving or have left, by node id.
     pub departed: BTreeMap<String, Departure>,
-    /// Both are from a list of the gateway, and not what the node enrolled with.
+    /// Whether `members` and `departed` come from a gateway's membership list, and not from enrollment.
     pub listed: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Departure {
-    /// On its way out: its services still run.
+    /// The node is about to leave, but its services still run.
     Leaving,
-    /// It never comes back.
+    /// The node has left and never comes back.
     Gone,
 }
 
@@ -94,7 +94,7 @@ pub enum Departure {
 pub struct Member {
     pub wg_ip: Ipv4Addr,
     pub node_id: String,
-    /// The cluster's services run there.
+    /// Whether it is a node, which runs the cluster's services, and not just a host.
     pub is_node: bool,
 }
 
@@ -102,7 +102,7 @@ pub struct Member {
 pub struct Identity {
     pub node_id: String,
     pub wg_ip: Ipv4Addr,
-    /// Whether data that the services of all nodes have in common begins here; none: they have none.
+    /// Whether this node bootstraps the services' replicated state. `None` if the cluster has no such state.
     pub first: Option<bool>,
 }
 
@@ -115,13 +115,14 @@ pub struct ApiToken {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// The open volume has not confirmed the digest, so it is good only for routes whose caller is `Caller::Token`.
+    /// The digest comes from the header and the open volume has not confirmed it, so it is valid only for
+    /// routes whose caller is `Caller::Token`.
     ReadOnly,
     /// The token was read from the open volume.
     Full,
 }
 
-/// What the custody actor knows; the status counts the seconds when it is read.
+/// The custody actor's status. `next_try` is an instant, which becomes a number of seconds when it is read.
 #[derive(Clone)]
 pub(crate) struct CustodyFact {
     pub status: CustodyStatus,
@@ -178,7 +179,7 @@ impl Facts {
         &self.0.data_folders
     }
 
-    /// Follows changes: the API starts to listen when identity and token are there.
+    /// Subscribes to changes. The API, for example, starts to listen once there are an identity and a token.
     pub fn watch(&self) -> watch::Receiver<NodeFacts> {
         self.0.node.subscribe()
     }
@@ -187,7 +188,7 @@ impl Facts {
         self.0.node.borrow().clone()
     }
 
-    /// For each request, so without a copy of the rest.
+    /// Returns the API token without cloning the other facts, since every request calls this.
     pub fn api_token(&self) -> Option<ApiToken> {
         self.0.node.borrow().api_token.clone()
     }
@@ -201,13 +202,13 @@ impl Facts {
         });
     }
 
-    /// Written by whoever brings up the uplink; the agent's composition.
+    /// Written by the platform that brings up the uplink.
     pub fn set_network_up(&self) {
         self.0.timeline.note("network up");
         self.0.node.send_if_modified(|node| !std::mem::replace(&mut node.network_up, true));
     }
 
-    /// What policies may refer to, once the node has a name.
+    /// Returns the values that profiles may refer to, or `None` until the node has an identity.
     pub fn variables(&self) -> Option<Variables> {
         let node = self.0.node.borrow();
         let identity = node.identity.as_ref()?;
@@ -215,12 +216,12 @@ impl Facts {
         Some(Variables { node_id, wg_ip, joins: None })
     }
 
-    /// Written by the boot actor after the probe, by the unlock actor when provisioning makes the identity.
+    /// Written by the boot actor after it has read the header, and by the unlock actor after provisioning.
     pub fn set_identity(&self, identity: Identity) {
         self.0.node.send_modify(|node| node.identity = Some(identity));
     }
 
-    /// Written by the custody actor: the gateway says that common data begins here.
+    /// Written by the custody actor when the gateway says that this node bootstraps the replicated state.
     pub fn set_first(&self) {
         self.0.node.send_if_modified(|node| {
             let first = node.identity.as_mut().map(|identity| &mut identity.first);
@@ -228,7 +229,8 @@ impl Facts {
         });
     }
 
-    /// Written by the boot actor from the header, then by the unlock actor from the volume.
+    /// Written by the boot actor from the header, then by the unlock actor from the volume, and by the
+    /// secrets actor when the keyring changes.
     pub fn set_api_token(&self, token: ApiToken) {
         self.0.node.send_modify(|node| node.api_token = Some(token));
     }
@@ -242,7 +244,8 @@ impl Facts {
         });
     }
 
-    /// Written by the custody actor: what a list of peers says is known, and also with whom common data begins.
+    /// Written by the custody actor once a membership list has been applied. From then on the node knows its
+    /// peers, and whether it bootstraps the replicated state.
     pub fn set_listed(&self) {
         self.0.node.send_if_modified(|node| !std::mem::replace(&mut node.listed, true));
     }
@@ -256,7 +259,7 @@ impl Facts {
         self.0.node.send_modify(|node| node.volume_ready = ready);
     }
 
-    /// How the gathering of key shares goes or went.
+    /// Returns the progress or the result of gathering the key shares.
     pub fn unlock(&self) -> Option<UnlockStatus> {
         lock(&self.0.unlock).clone()
     }
@@ -266,7 +269,8 @@ impl Facts {
         *lock(&self.0.unlock) = Some(status);
     }
 
-    /// Who keeps the volume key, once the record was found genuine, and the revision of the list of peers.
+    /// Returns who keeps the volume key, and the revision of the membership list. It is `None` until the
+    /// header has been verified.
     pub fn custody(&self) -> Option<(CustodyStatus, u64)> {
         let fact = lock(&self.0.custody).clone()?;
         let now = orama_runtime::now();
@@ -279,7 +283,8 @@ impl Facts {
         *lock(&self.0.custody) = fact;
     }
 
-    /// What the node's own guardian keeps; `None` where none has ever asked for it.
+    /// Returns the status of the shares that this node's guardian keeps, or `None` if it never asked for
+    /// them.
     pub fn held(&self) -> Option<HeldStatus> {
         lock(&self.0.held).clone()
     }
@@ -289,12 +294,12 @@ impl Facts {
         *lock(&self.0.held) = Some(status);
     }
 
-    /// Whether the volume was made since this agent started.
+    /// Returns whether this node was enrolled since the agent started.
     pub(crate) fn enrolled_now(&self) -> bool {
         self.0.enrolled_at.get().is_some()
     }
 
-    /// Whether the node was enrolled in this boot, and at most this long ago.
+    /// Returns whether the node was enrolled in this boot, at most `limit` ago.
     pub fn enrolled_within(&self, limit: Duration) -> bool {
         self.0.enrolled_at.get().is_some_and(|at| orama_runtime::elapsed(at) <= limit)
     }
@@ -304,7 +309,8 @@ impl Facts {
         self.0.enrolled_at.get_or_init(orama_runtime::now);
     }
 
-    /// Mesh addresses of the peers that node and recovery files connect as. Written by the unlock actor.
+    /// Sets the mesh addresses from which operators connect with a node file or a recovery file. Written
+    /// whenever the limits on peers are applied.
     pub fn set_operators(&self, addresses: Vec<Ipv4Addr>) {
         *lock(&self.0.operators) = addresses;
     }
@@ -313,7 +319,8 @@ impl Facts {
         lock(&self.0.operators).contains(&address)
     }
 
-    /// Every service with its state, refused ones included. One that the settings turned off is left out once it has ended.
+    /// Returns every service with its state, including those whose profile was rejected. A service that the
+    /// settings turned off is left out once its process has exited.
     pub fn services(&self) -> BTreeMap<String, ServiceStatus> {
         let mut services = lock(&self.0.services).clone();
         services.retain(|name, status| status.pid.is_some() || self.runs_here(name));
@@ -327,7 +334,7 @@ impl Facts {
         services
     }
 
-    /// Written by each service's actor, and by the services actor for refused ones.
+    /// Written by each service's actor, and by the services actor for services whose profile was rejected.
     pub(crate) fn set_service(&self, name: &str, status: ServiceStatus) {
         self.0.timeline.note_service(name, &status);
         let mut services = lock(&self.0.services);
@@ -342,17 +349,18 @@ impl Facts {
         }
     }
 
-    /// What services were refused. Written by the sandbox's watcher.
+    /// Returns the record of the system calls that the sandbox denied. Written by the sandbox's watcher.
     pub fn refusals(&self) -> &RefusalBook {
         &self.0.refusals
     }
 
-    /// The running child of a service: outlives the actor that watches it.
+    /// Returns a service's running child. It is kept here so that a restarted service actor can adopt it.
     pub fn run(&self, service: &str) -> Option<Run> {
         lock(&self.0.runs).get(service).cloned()
     }
 
-    /// Written by the launching thread's caller and by the service's actor when the child was collected.
+    /// Written by the service's actor when it has spawned or reaped the child, or by the shutdown in its
+    /// place.
     pub(crate) fn set_run(&self, service: &str, run: Option<Run>) {
         let mut runs = lock(&self.0.runs);
         match run {

@@ -1,6 +1,6 @@
-//! The actors of the agent: what each one owns, the messages it takes, and the pure machines that decide.
-//! They know no syscall and no wire format of their own: those are in `crates/`, behind the ports of
-//! [`ports`]. Where actors start and who gets which address is the agent binary's business.
+//! The agent's actors, their messages, and the pure state machines that make their decisions. System calls
+//! and wire formats are in `crates/`, behind the traits of [`ports`]. The agent binary starts the actors and
+//! connects them to each other.
 
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]

@@ -1,5 +1,6 @@
-//! What the actors need from the world, as traits: console, power, WireGuard, processes. The agent gives the real
-//! ones, tests give their own. Owns no implementation; the data volume's port is `orama_volume::DataVolume`.
+//! The traits through which actors reach the machine: console, power, WireGuard, processes and slots. The
+//! agent supplies the real implementations and tests supply fakes. The data volume's trait is
+//! `orama_volume::DataVolume`.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +14,7 @@ use orama_protocol::peers::Reach;
 use orama_protocol::update::FailedBoot;
 use orama_release::{Manifest, ReadAt};
 
-/// Where a person reads what the node does. Only `secret_line` may carry a secret.
+/// The console on which the operator follows the node. Only `secret_line` may be given a secret.
 pub trait Console: Send + Sync {
     fn line(&self, text: &str);
 
@@ -23,13 +24,14 @@ pub trait Console: Send + Sync {
     }
 }
 
-/// The last step of a node: everything is stopped and closed by then.
+/// Reboots or powers off the machine. The caller has already stopped the services and closed the volume.
 pub trait Power: Send + Sync {
     fn reboot(&self, why: &str);
     fn power_off(&self, why: &str);
 }
 
-/// One file on the boot partition, which anyone with the disk can edit, and the release in the other slot.
+/// Access to one file on the boot partition, which anyone with the disk can edit, and to the configuration of
+/// the release in the other slot.
 pub trait BootPartition: Send + Sync {
     fn read(&self) -> Result<Option<Vec<u8>>, String>;
     fn write(&self, bytes: &[u8]) -> Result<(), String>;
@@ -37,47 +39,49 @@ pub trait BootPartition: Send + Sync {
     fn previous_config(&self) -> Result<Option<Config>, String>;
 }
 
-/// The machine's own network, below the mesh.
+/// The machine's own network, over which the mesh runs.
 pub trait Uplink {
-    /// Begins the switch, and does not wait for it.
+    /// Starts switching to `network`, and returns without waiting for the result.
     fn apply(&self, network: UplinkConfig);
-    /// Whenever this static network is in use, the other cards ask by DHCP.
+    /// Makes the other network cards use DHCP whenever the static network `fixed` is in use.
     fn set_dhcp_beside(&self, fixed: Option<UplinkConfig>);
     /// Whether the network that was applied last has an address, and the previous one is gone.
     fn is_up(&self) -> bool;
-    /// The largest ping through the mesh that each peer echoes; 0 for none. Takes a few seconds at most.
+    /// Returns the size of the largest ping that each peer echoes through the mesh, or 0 if it echoes none.
+    /// This takes a few seconds at most.
     fn ping(&self, own: Ipv4Addr, peers: Vec<Ipv4Addr>) -> LocalBoxFuture<'_, BTreeMap<Ipv4Addr, u32>>;
 }
 
 /// The WireGuard interface. Every call may block; actors call it from a blocking thread.
 pub trait Mesh: Send + Sync {
-    /// Brings the interface up with exactly these addresses and peers; up already is not an error.
+    /// Brings the interface up with exactly these addresses and peers. It may already be up.
     fn up(&self, config: &WgConfig) -> Result<(), MeshFailure>;
     /// Adds the peer or replaces it.
     fn set_peer(&self, peer: &PeerConfig) -> Result<(), MeshFailure>;
-    /// A peer that is not there is success.
+    /// Removes the peer. It is not an error if there is no such peer.
     fn remove_peer(&self, key: &PublicKey) -> Result<(), MeshFailure>;
-    /// Calls a peer elsewhere, if it is there and silent; true when it was done.
+    /// Changes the endpoint of a known peer that has had no recent handshake. Returns whether it changed.
     fn redirect(&self, key: &PublicKey, endpoint: SocketAddr) -> Result<bool, MeshFailure>;
     fn read(&self) -> Result<InterfaceStatus, MeshFailure>;
-    /// Replaces the limits on what single peers may reach. A mesh without a packet filter has none.
+    /// Replaces the limits on which ports individual peers may reach. Without a packet filter it does
+    /// nothing.
     fn restrict(&self, _peers: &[(Ipv4Addr, Reach)]) -> Result<(), MeshFailure> {
         Ok(())
     }
 }
 
-/// What the WireGuard backend said, for a person.
+/// The WireGuard backend's error message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct MeshFailure(pub String);
 
-/// Starts processes of services. Called from one thread that lives as long as the agent, because a child with a
-/// parent-death signal dies with the *thread* that made it.
+/// Starts the processes of services. It is called from one thread that lives as long as the agent, because a
+/// child with a parent-death signal dies with the *thread* that created it.
 pub trait Launcher: Send + Sync {
     fn spawn(&self, service: &str, stdout: OwnedFd, stderr: OwnedFd)
     -> Result<Box<dyn Child>, LaunchFailure>;
 
-    /// Starts a prepare step, counted from 0; `None` when what it would make is there.
+    /// Starts the prepare step with this index. Returns `None` if the step's result already exists.
     fn prepare(
         &self,
         service: &str,
@@ -86,11 +90,12 @@ pub trait Launcher: Send + Sync {
         stderr: OwnedFd,
     ) -> Result<Option<Box<dyn Child>>, LaunchFailure>;
 
-    /// Applies changed settings to what runs, and checks the volume. Called every few seconds on the launch thread.
+    /// Applies changed settings to the running services, and checks the volume. The launch thread calls this
+    /// every few seconds.
     fn tend(&self) {}
 }
 
-/// Why a service was not started, for a person.
+/// A message that says why a service could not be started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct LaunchFailure(pub String);
@@ -98,41 +103,42 @@ pub struct LaunchFailure(pub String);
 /// A started service: its main process and everything in its control group.
 pub trait Child: Send + Sync {
     fn pid(&self) -> u32;
-    /// Readable when the main process has ended.
+    /// Returns a descriptor that becomes readable when the main process has exited.
     fn pidfd(&self) -> BorrowedFd<'_>;
-    /// Signals the main process; one that has ended is success.
+    /// Signals the main process. It is not an error if the process has already exited.
     fn signal(&self, signal: i32) -> std::io::Result<()>;
     /// Kills every process of the service.
     fn kill_all(&self) -> std::io::Result<()>;
-    /// Collects the main process without waiting: `None` while it runs.
+    /// Reaps the main process without waiting. Returns `None` while it is running.
     fn try_reap(&self) -> std::io::Result<Option<Exit>>;
-    /// What the service uses of its box now.
+    /// Returns the service's current resource usage.
     fn usage(&self) -> Usage;
-    /// What its profile asks for and this kernel cannot do.
+    /// Describes any restriction that the service's profile requires and this kernel cannot enforce.
     fn broken_promise(&self) -> Option<&str> {
         None
     }
-    /// It is ready for the first time in this run. Blocks.
+    /// Called when the service becomes ready for the first time in this run. It may block.
     fn became_ready(&self) {}
-    /// The datagram socket on which it says that it is ready; credentials are passed on it. `None` when its policy
-    /// knows no such thing.
+    /// Returns the datagram socket on which the service reports readiness, or `None` if its profile does not
+    /// use one. Each message on it carries the sender's credentials.
     fn notify_socket(&self) -> Option<BorrowedFd<'_>>;
 }
 
-/// What a service uses, and how often it met a wall. `None`: not counted on this machine.
+/// A service's resource usage, and how often it hit a limit. `None` means that this machine does not count
+/// it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     pub memory_bytes: Option<u64>,
-    /// Of processor time, since its box was made.
+    /// The CPU time used since the service's cgroup was created.
     pub cpu_microseconds: Option<u64>,
-    /// Processes and threads.
+    /// The number of processes and threads.
     pub pids: Option<u64>,
-    /// Of the data volume, by the service's uid.
+    /// The space that the service's uid uses on the data volume.
     pub disk_bytes: Option<u64>,
     pub disk_limit_bytes: Option<u64>,
-    /// Processes that the kernel killed because memory was full, since its box was made.
+    /// The number of processes that the OOM killer has killed since the service's cgroup was created.
     pub oom_kills: u64,
-    /// Processes that could not be made because it has as many as it may.
+    /// The number of forks that failed because the service had reached its process limit.
     pub forks_refused: u64,
 }
 
@@ -147,7 +153,7 @@ impl AsFd for dyn Child {
 pub enum Exit {
     Code(i32),
     Signal(i32),
-    /// Somebody else collected it first.
+    /// The process was reaped elsewhere, so its exit status is lost.
     Unknown,
 }
 
@@ -165,17 +171,18 @@ impl std::fmt::Display for Exit {
     }
 }
 
-/// The boot disk as an update sees it: the release that runs, the slot that does not, the boot entries. Every call blocks.
+/// The boot disk as an update sees it: the running slot, the standby slot and the boot entries. Every call
+/// blocks.
 pub trait Slots: Send + Sync {
-    /// Room for a root file system with its verity tree.
+    /// Returns the space that a slot has for a root file system with its verity tree.
     fn slot_bytes(&self) -> u64;
-    /// Whether the boot loader still counts the tries of what runs.
+    /// Returns whether the boot loader is still counting the boot attempts of the running release.
     fn on_trial(&self) -> bool;
-    /// How the boots of what is in the standby slot went.
+    /// Returns the failed boots of the release in the standby slot.
     fn standby_boots(&self) -> Vec<FailedBoot>;
     /// The content of the running release as one stream.
     fn running(&self) -> Result<Box<dyn ReadAt>, SlotFailure>;
-    /// Takes away every boot entry that leads to the standby slot, and opens it for writing this release.
+    /// Removes every boot entry that leads to the standby slot, and opens the slot for writing this release.
     fn standby(&self, manifest: &Manifest) -> Result<Box<dyn StandbySlot>, SlotFailure>;
     /// Whether an older release has a boot entry.
     fn can_roll_back(&self) -> Result<bool, SlotFailure> {
@@ -189,7 +196,7 @@ pub trait Slots: Send + Sync {
     fn rollback_target(&self) -> Result<String, SlotFailure> {
         Err(SlotFailure("this node has no second slot".into()))
     }
-    /// Makes that release the one that boots next.
+    /// Makes the rollback target the release that boots next.
     fn roll_back(&self) -> Result<(), SlotFailure> {
         Err(SlotFailure("this node has no second slot".into()))
     }
@@ -208,16 +215,16 @@ pub trait StandbySlot: ReadAt + Send {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> std::io::Result<()>;
     /// Reads the root back from the disk and compares all of it with the root hash.
     fn seal(&mut self) -> Result<(), SlotFailure>;
-    /// The services that the sealed root has profiles for. `None` means unknown, as for a root in a newer format,
-    /// which must still be installable.
+    /// Returns the services that the sealed root has profiles for. `None` means unknown, as for a root in a
+    /// newer format, which must still be installable.
     fn services(&self) -> Option<Vec<String>> {
         None
     }
-    /// Gives it a boot entry with three tries, once it is sealed: from now on the next boot runs it.
+    /// Gives the sealed slot a boot entry with three tries, so that the next boot runs it.
     fn install(&mut self) -> Result<(), SlotFailure>;
 }
 
-/// What was done to the disk, and why it did not work.
+/// A message that says which slot operation failed, and why.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct SlotFailure(pub String);

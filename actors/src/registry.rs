@@ -1,5 +1,6 @@
-//! The addresses of all actors and the facts they share. The agent's wiring makes one and the API uses
-//! it whole; each actor gets the links that it uses, and these conversions are the message map. Starts nothing.
+//! The links to all actors, and the facts that they share. The agent's wiring creates one registry, and the
+//! API uses all of it. Each actor gets only the links that it needs, so the conversions below show which
+//! actor sends messages to which. This module starts nothing.
 
 use crate::boot::{self, BootActor};
 use crate::custody::{self, CustodyActor};

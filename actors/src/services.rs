@@ -1,5 +1,6 @@
-//! ServicesActor: the set of services as one thing. Starts them in dependency order, stops them in reverse, hands
-//! orders on to the one actor that each service has, and keeps refused policies visible. Spawns no process.
+//! The services actor manages all services together. It starts them in dependency order, stops them in
+//! reverse, forwards commands to each service's own actor, and reports rejected profiles. It spawns no
+//! process itself.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,28 +28,28 @@ pub use aside::follow_data_commands;
 use order::Node;
 pub(crate) use stop::stop_all;
 
-/// The one service that runs before the volume is open: other nodes wait for the shares that it keeps, which are in the
-/// header and not on the volume.
+/// The only service that runs before the volume is open. Other nodes wait for the shares that it keeps, and
+/// those are in the header, not on the volume.
 pub const EARLY_SERVICE: &str = "vault-guardian";
 
-/// Every service of this image: those with a valid policy, and those whose policy was refused.
+/// All services of this image: those with a valid profile, and those whose profile was rejected.
 #[derive(Default)]
 pub struct Roster {
     pub plans: Vec<Arc<ServicePlan>>,
     pub refused: Vec<RefusedService>,
 }
 
-/// A policy that did not load: the service stays down and says why.
+/// A service whose profile failed to load. It stays down, and its status gives the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RefusedService {
     pub name: String,
     pub reason: String,
 }
 
-/// The addresses of the service actors, by name. They outlive a generation of the services actor.
+/// The links to the service actors, by name. They survive a restart of the services actor.
 pub type ServiceLinks = Arc<BTreeMap<String, Link<ServiceActor>>>;
 
-/// Whom the actor speaks to, beside the services.
+/// The actors that this one sends messages to, apart from those of the services.
 #[derive(Clone)]
 pub struct Links {
     pub boot: Outlet<BootEvent>,
@@ -60,32 +61,33 @@ pub struct ServicesActor {
     roster: Arc<Roster>,
     launch: LaunchThread,
     links: ServiceLinks,
-    /// The start that is under way; none is: `None`.
+    /// The progress of starting all services, or `None` if no start is under way.
     starting: Option<Starting>,
-    /// How often all were told to start: the next time ends a stop that still goes on.
+    /// The number of `StartAll` messages so far. A `StopAll` that is under way is cancelled when it changes.
     starts: Rc<Cell<u32>>,
 }
 
 #[derive(Default)]
 struct Starting {
     told: BTreeSet<String>,
-    /// Those that have heard it: what a service was before, stopped for example, says nothing about this start.
+    /// The services whose actors have acknowledged `Start`. Until then, a service's state (such as `Stopped`)
+    /// dates from before this start and must be ignored.
     heard: BTreeSet<String>,
 }
 
-/// Starts every service in dependency order and tells the boot actor when each had its chance. Those that run are
-/// left alone.
+/// Starts every service in dependency order, and notifies the boot actor once each has been spawned or has
+/// failed. Running services are left alone.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct StartAll;
 
-/// Starts [`EARLY_SERVICE`], where the image has it. It is left alone if it runs.
+/// Starts [`EARLY_SERVICE`], if the image has it and it is not running yet.
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct StartEarly;
 
-/// Stops every service in reverse order, and independent ones in parallel. It is answered when each has stopped,
-/// or has outlived its grace and the kill.
+/// Stops every service in reverse order, and independent ones in parallel. The reply comes when each has
+/// exited, or has outlived both its grace period and the kill.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]
 pub struct StopAll {
@@ -104,7 +106,7 @@ pub struct RestartService {
     pub name: String,
 }
 
-/// As [`RestartService`], with the cause for the console and for status.
+/// Like [`RestartService`], with a reason to show on the console and in the status.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), OrderError>")]
 pub struct RestartServiceBecause {
@@ -112,21 +114,22 @@ pub struct RestartServiceBecause {
     pub why: String,
 }
 
-/// Answered when the service has stopped.
+/// Stops one service. The reply comes when it has stopped.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), OrderError>")]
 pub struct StopService {
     pub name: String,
 }
 
-/// Answered when the signal is sent, not when the service has read its configuration.
+/// Reloads one service. The reply comes when the signal is sent, not when the service has read its
+/// configuration.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<(), OrderError>")]
 pub struct ReloadService {
     pub name: String,
 }
 
-/// The last lines of a service's log, its rotated file included; more than 1000 lines are cut to 1000.
+/// Returns the last lines of a service's log, including its rotated file, up to a limit of 1000 lines.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "Result<String, TailError>")]
 pub struct TailLog {
@@ -161,7 +164,7 @@ pub enum TailError {
     Read { name: String, source: std::io::Error },
 }
 
-/// Starts one supervised actor per service and gives back their addresses.
+/// Starts one supervised actor per service and returns the links to them.
 pub fn supervise_services(
     restarts: &RestartBook,
     links: impl Into<service::Links>,
@@ -193,12 +196,13 @@ impl Roster {
 }
 
 impl ServicesActor {
-    /// `links` come from [`supervise_services`] with the same roster.
+    /// `links` must come from [`supervise_services`] with the same roster.
     pub fn new(to: impl Into<Links>, roster: Arc<Roster>, launch: LaunchThread, links: ServiceLinks) -> Self {
         Self { to: to.into(), roster, launch, links, starting: None, starts: Rc::default() }
     }
 
-    /// Tells every service whose turn has come, and the boot actor when all had their chance.
+    /// Starts every service whose dependencies have settled, and notifies the boot actor once all have been
+    /// spawned or have failed.
     fn advance(&mut self, context: &mut Context<Self>) {
         let mut order = self.roster.order();
         order.retain(|node| self.to.facts.runs_here(&node.name));
@@ -214,7 +218,8 @@ impl ServicesActor {
                 (node.name.clone(), heard.contains(&node.name) && (state.is_settled() || is_retried_job))
             })
             .collect();
-        // Whether it joins others or begins, a new node hears with its first list of peers.
+        // A new node learns from its first membership list whether to join a Raft group or bootstrap one, so
+        // the services that join one wait for that list.
         let node = self.to.facts.node();
         let unheard = !node.listed && node.identity.is_some_and(|identity| identity.first == Some(false));
         let waits =
@@ -232,7 +237,7 @@ impl ServicesActor {
             );
         }
         let all_told = order.iter().all(|node| told.contains(&node.name));
-        // Readiness is each service's own matter from here on, and its status tells.
+        // The boot does not wait for readiness: a running main process is enough. The status shows the rest.
         let had_its_chance = |name: &str| {
             settled.get(name).is_some_and(|settled| *settled)
                 || services
@@ -251,7 +256,7 @@ impl ServicesActor {
             starting.heard.insert(name);
             self.advance(context);
         } else {
-            // An actor between two generations: told again at its next change.
+            // The service's actor is restarting. The next call of `advance` sends `Start` again.
             starting.told.remove(&name);
         }
     }
@@ -270,7 +275,8 @@ impl ServicesActor {
         self.links.get(name).cloned().ok_or_else(|| OrderError::Unknown(name.into()))
     }
 
-    /// The link, when services may run at all: never before the volume is mounted and found genuine, but for the one.
+    /// Returns the link to a service if it may start now. Only the guardian may start before the volume is
+    /// mounted and verified.
     fn startable(&self, name: &str) -> Result<Link<ServiceActor>, OrderError> {
         let link = self.link(name)?;
         if !self.to.facts.runs_here(name) {
@@ -310,7 +316,8 @@ impl Actor for ServicesActor {
         let mut facts = self.to.facts.watch();
         let listed = async move { facts.wait_for(|node| node.listed).await.is_ok() };
         context.spawn(listed.into_actor(self).map(|_, actor, context| actor.advance(context)));
-        // A generation that replaces one that panicked half-way through a start goes on with it.
+        // If this actor was restarted after a panic, it may have been halfway through a start, so resume
+        // that.
         let node = self.to.facts.node();
         if node.volume_ready && node.phase.may_run_services() {
             self.starting = Some(Starting::default());
@@ -339,7 +346,8 @@ impl Handler<StartAll> for ServicesActor {
             return;
         }
         if self.links.contains_key(EARLY_SERVICE) {
-            // Brings its early log to the volume, where the last line is one of the boot before.
+            // Writing a line moves the guardian's early log to the volume, whose log still ends with the
+            // previous boot.
             let logs = self.launch.logs().clone();
             orama_runtime::spawn("log-note", async move {
                 logs.note_soon(EARLY_SERVICE, "the volume is open").await
@@ -364,7 +372,7 @@ impl Handler<StopAll> for ServicesActor {
 
     fn handle(&mut self, message: StopAll, _: &mut Self::Context) -> Self::Result {
         self.starting = None;
-        // Ignored while the node goes down.
+        // The boot actor ignores this event during a shutdown.
         let _ = self.to.boot.tell(BootEvent(Event::ServicesStopped { why: message.why.clone() }));
         let (roster, links, facts) =
             (Arc::clone(&self.roster), Arc::clone(&self.links), self.to.facts.clone());
@@ -443,7 +451,7 @@ impl Handler<TailLog> for ServicesActor {
         let path = self.launch.logs().path_of(&message.name);
         let lines = message.lines.min(LOG_LINES_MAX);
         let read = async move {
-            // The name is looked up before it becomes part of a path.
+            // Reject an unknown name before the path that was built from it is opened.
             if !known {
                 return Err(TailError::Unknown(message.name));
             }

@@ -1,4 +1,5 @@
-//! The agent's alarms. Each has a name, under which gateways notify it once; whoever raises it also clears it.
+//! The agent's alarms. Each has a name, by which gateways avoid notifying the operator twice. The code that
+//! raises an alarm also clears it.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +8,11 @@ use orama_protocol::alarms::NamedAlarm;
 use super::{ALARMS_MAX, Facts};
 use crate::supervise::lock;
 
-/// Oldest first, each with the time at which it clears by itself.
+/// The active alarms, oldest first, each with the time at which it expires, if it does.
 pub(super) type Standing = Vec<(NamedAlarm, Option<Instant>)>;
 
 impl Facts {
-    /// Raises an alarm that stands until the next boot. The same text is not repeated.
+    /// Raises an alarm that stays until the next boot. Raising the same text again has no effect.
     pub fn raise_alarm(&self, text: &str) {
         self.put_alarm(NamedAlarm::unnamed(text), None);
     }
@@ -21,7 +22,7 @@ impl Facts {
         self.put_alarm(NamedAlarm::new(name, text), None);
     }
 
-    /// As [`Self::set_alarm`], for an event: it clears by itself unless it is set again.
+    /// Like [`Self::set_alarm`], but the alarm expires after `lasts` unless it is set again.
     pub fn set_alarm_for(&self, name: &str, text: &str, lasts: Duration) {
         self.put_alarm(NamedAlarm::new(name, text), orama_runtime::now().checked_add(lasts));
     }
@@ -36,7 +37,7 @@ impl Facts {
         self.clear_alarms(|alarm, _| alarm.name == name);
     }
 
-    /// The alarms that stand, oldest first.
+    /// Returns the active alarms, oldest first.
     pub fn alarms(&self) -> Vec<NamedAlarm> {
         let now = orama_runtime::now();
         self.clear_alarms(|_, until| until.is_some_and(|until| until <= now));

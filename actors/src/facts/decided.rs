@@ -1,5 +1,5 @@
-//! What the owner has decided, as facts: statements, settings, and whether the release is final.
-//! Their actors publish them on `Load`, before `volume_ready` turns true.
+//! The facts that come from the owner's decisions: statements, settings, and whether the release is
+//! finalized. Their actors publish them on `Load`, before `volume_ready` turns true.
 
 use std::sync::{Arc, Mutex};
 
@@ -23,7 +23,7 @@ pub(super) struct Decided {
     in_use: Mutex<SettingsInUse>,
     finalized: watch::Sender<bool>,
     successions: Mutex<Option<String>>,
-    /// Only `compat` and users of earlier releases add any.
+    /// Callbacks for when the volume becomes ready. Only `compat` and users of earlier releases' API add any.
     loaders: Mutex<Vec<Loader>>,
 }
 
@@ -32,13 +32,14 @@ impl Facts {
         &self.0.decided.statements
     }
 
-    /// Who owns a node whose image names `wallet`. It is known while the node is locked, too.
+    /// Returns the current owner, by following the successions from the founder's `wallet`. This also works
+    /// while the node is locked.
     pub fn owner(&self, wallet: Address) -> Owner {
         let successions = lock(&self.0.decided.successions).clone();
         crate::admission::following(wallet, successions.as_deref())
     }
 
-    /// A copy of the header's. Written by whoever has read or written them there.
+    /// Stores a copy of the header's successions. Every actor that reads or writes them there calls this.
     pub fn set_successions(&self, successions: Option<String>) {
         *lock(&self.0.decided.successions) = successions;
     }
@@ -47,7 +48,7 @@ impl Facts {
         &self.0.decided.secrets
     }
 
-    /// With all layers resolved for this node.
+    /// Returns the settings with all layers resolved for this node.
     pub fn settings(&self) -> Arc<Settings> {
         Arc::clone(&self.0.decided.settings.borrow())
     }
@@ -70,7 +71,8 @@ impl Facts {
         *lock(&self.0.decided.in_use) = in_use;
     }
 
-    /// Whether the running release is final: no node can roll back, so irreversible migrations may run.
+    /// Returns whether the running release is finalized: no node can roll back, so irreversible migrations
+    /// may run.
     pub fn finalized(&self) -> bool {
         *self.0.decided.finalized.borrow()
     }
@@ -84,8 +86,9 @@ impl Facts {
         self.0.decided.finalized.send_if_modified(|known| std::mem::replace(known, finalized) != finalized);
     }
 
-    /// For a composition of an earlier release; the agent sends its actors [`crate::lifecycle::Load`] instead.
-    /// Runs `load` whenever the volume becomes ready, after the statements are read and before anyone is notified.
+    /// Runs `load` whenever the volume becomes ready, after the statements are read and before watchers are
+    /// notified. It exists for code written against an earlier release. The agent itself sends its actors
+    /// [`crate::lifecycle::Load`].
     pub fn on_volume_ready(&self, load: impl Fn(&Self) + Send + 'static) {
         lock(&self.0.decided.loaders).push(Box::new(load));
     }

@@ -1,4 +1,5 @@
-//! Keeps a way to stop all services that outlives the services actor. The shutdown uses it if that actor has given up.
+//! Keeps a function that stops all services and outlives the services actor. The shutdown uses it if that
+//! actor has panicked too often to be restarted.
 
 use std::sync::OnceLock;
 
@@ -6,14 +7,14 @@ use futures_util::future::LocalBoxFuture;
 
 use super::Facts;
 
-/// Takes the reason for the stop.
+/// A function that stops all services. The string is the reason for the stop.
 type StopAll = dyn Fn(Facts, String) -> LocalBoxFuture<'static, ()> + Send + Sync;
 
 #[derive(Default)]
 pub(super) struct DirectStop(OnceLock<Box<StopAll>>);
 
 impl Facts {
-    /// Called once, when the actors of the single services are started.
+    /// Called once, when the actors of the individual services are started.
     pub(crate) fn set_direct_stop(&self, stop: Box<StopAll>) {
         self.0.direct_stop.0.get_or_init(|| stop);
     }

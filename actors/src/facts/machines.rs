@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use super::Facts;
 use crate::admission::Door;
 
-/// On a worker it only forwards connections.
+/// The name of the gateway service. On a worker, that service only forwards connections.
 pub const GATEWAY: &str = "gateway";
 pub const REGISTRY: &str = "registry";
 
@@ -19,7 +19,7 @@ pub const REGISTRY: &str = "registry";
 pub struct Machines {
     /// This node's WireGuard key.
     pub(crate) own_key: Option<String>,
-    /// `None` in a cluster that the owner does not admit to: it has no workers.
+    /// The admission rules. `None` in a cluster without admission by the owner, which has no workers.
     pub(crate) door: Option<Door>,
     /// The other nodes, by id.
     pub(crate) others: BTreeMap<String, Machine>,
@@ -33,12 +33,13 @@ pub(crate) struct Machine {
 }
 
 impl Machines {
-    /// The WireGuard key of another node, unless it was dismissed.
+    /// Returns the WireGuard key of another node, unless that node was dismissed.
     pub(crate) fn key_of(&self, node_id: &str) -> Option<String> {
         self.others.get(node_id).filter(|it| !it.is_dismissed).map(|machine| machine.public_key.clone())
     }
 
-    /// Of the header's nodes, this one included, and of its dismissals. Nodes that agree on it have no news for each other.
+    /// Returns a digest of the nodes in the header, this one included, and of the dismissals. Two nodes with
+    /// the same digest have no joins or dismissals to exchange.
     pub(crate) fn digest(&self) -> String {
         let nodes = BTreeSet::from_iter(self.others.values().map(|it| &it.public_key).chain(&self.own_key));
         let dismissed = self.door.iter().flat_map(Door::dismissals).map(|it| (&it.node_id, &it.public_key));
@@ -47,7 +48,8 @@ impl Machines {
 }
 
 impl Machine {
-    /// A list may replace the admission of a known peer with any text.
+    /// Verifies the admission. Having one proves nothing, since a membership list may replace the admission
+    /// of a known peer with any text.
     pub fn is_admitted(&self, node_id: &str, door: &Door) -> bool {
         self.public_key.parse().is_ok_and(|key| door.admits(node_id, key, self.admission.as_deref()))
     }
@@ -67,7 +69,7 @@ impl Facts {
         self.0.machines.subscribe()
     }
 
-    /// Has the placement computed again.
+    /// Edits the machines and notifies the settings actor, which then recomputes the placement.
     pub(crate) fn edit_machines(&self, edit: impl FnOnce(&mut Machines)) {
         self.0.machines.send_modify(edit);
     }

@@ -1,5 +1,5 @@
-//! Which profile each service has now, and on which nodes it runs. Written by the settings actor; the trials actor
-//! writes the turns, and a service's profile during its trial.
+//! Each service's current profile, and the nodes on which it runs. The settings actor writes these. The
+//! trials actor writes whose turn it is, and a service's profile during its trial.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,8 @@ pub struct Profiles {
 struct Entry {
     release: Arc<ReleaseProfile>,
     active: Active,
-    /// Without what `active` and the placement say.
+    /// The progress of a profile change. `profiles_in_use` adds the fields that `active` and the placement
+    /// decide.
     progress: ProfileInUse,
 }
 
@@ -34,7 +35,7 @@ struct Entry {
 #[derive(Clone)]
 pub(crate) struct Active {
     pub policy: Arc<Policy>,
-    /// `None`: the release's text.
+    /// The owner's revision of the profile, or `None` for the profile as the release ships it.
     pub revision: Option<String>,
     pub credentials: Values,
 }
@@ -52,12 +53,12 @@ impl Active {
 }
 
 impl Facts {
-    /// Changes with a service's profile and with the placement.
+    /// Subscribes to changes of the services' profiles and of the placement.
     pub fn watch_profiles(&self) -> watch::Receiver<Profiles> {
         self.0.profiles.subscribe()
     }
 
-    /// What the service's next start uses. `None` where profiles do not follow the settings.
+    /// Returns the profile for the service's next start, or `None` if the settings actor does not manage it.
     pub fn policy(&self, service: &str) -> Option<Arc<Policy>> {
         self.active(service).map(|active| active.policy)
     }
@@ -70,7 +71,7 @@ impl Facts {
         self.0.profiles.borrow().placement.runs_on(node_id, service)
     }
 
-    /// Also while this node is still leaving the service's group.
+    /// Returns whether the service is placed on this node, or this node is still leaving its Raft group.
     pub fn runs_here(&self, service: &str) -> bool {
         let is_retiring = self.0.profiles.borrow().placement.retiring.contains(service);
         is_retiring || self.variables().is_none_or(|variables| self.runs_on(&variables.node_id, service))
@@ -83,7 +84,7 @@ impl Facts {
         members
     }
 
-    /// Node ids, with this node's if it is one.
+    /// Returns the ids of all workers, including this node's if it is one.
     pub fn workers(&self) -> BTreeSet<String> {
         self.0.profiles.borrow().placement.workers.clone()
     }
@@ -96,7 +97,8 @@ impl Facts {
         NodeRole::worker_if(self.variables().is_some_and(|own| self.is_worker(&own.node_id))) == role
     }
 
-    /// Whether this is the gateway of a worker, which gets no secret and may not change the mesh.
+    /// Returns whether `service` is the gateway of a worker, which gets no secret and may not change the
+    /// mesh.
     pub fn forwards_only(&self, service: &str) -> bool {
         service == GATEWAY && self.is_own_role(NodeRole::Worker) && !self.runs_here(REGISTRY)
     }
@@ -105,7 +107,7 @@ impl Facts {
         !self.0.profiles.borrow().placement.retiring.is_empty()
     }
 
-    /// The names of the secrets that this node gets as a worker.
+    /// Returns the names of the secrets that the worker `node_id` gets.
     pub(crate) fn assigned_secrets(&self, node_id: &str) -> BTreeSet<String> {
         let assigned = &self.0.profiles.borrow().placement.assigned;
         assigned.get(node_id).into_iter().flat_map(BTreeMap::values).flatten().cloned().collect()
@@ -132,15 +134,16 @@ impl Facts {
         profiles.services.iter().map(report).collect()
     }
 
-    /// The trials that run on this node, or are announced.
+    /// Returns the trials that this node is running or has announced.
     pub fn trials(&self) -> Vec<Trial> {
         let turns = &self.0.profiles.borrow().turns;
         turns.iter().filter(|(_, turn)| **turn == Turn::Trying).map(|(trial, _)| trial.clone()).collect()
     }
 
-    /// A network trial shows as a trial of every service, which also makes older releases wait for it.
+    /// Returns the state of a service as peers see it. A network trial shows as a trial of every service, so
+    /// that older releases also wait for it.
     pub(crate) fn profile_for_peers(&self, service: &str) -> Option<PeerState> {
-        // Anyone in the mesh may ask, and a reason can quote the service's log.
+        // Omit the detail: any peer in the mesh may ask, and the detail can quote the service's log.
         let mut profile = ProfileInUse { detail: None, ..self.profiles_in_use().remove(service)? };
         if self.trials().iter().any(|trial| trial.disrupts(service)) {
             profile.change = ProfileChange::Trying;

@@ -1,4 +1,5 @@
-//! What everyone may know about the node's secrets. Written by the secrets actor, unless a setter says otherwise.
+//! The state of the node's secrets that other actors may read. The secrets actor writes it, unless a setter
+//! says otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use super::{ApiToken, Scope};
 use crate::opaque::Opaque;
 use crate::supervise::lock;
 
-/// A handle; all clones see the same.
+/// A cloneable handle; all clones see the same state.
 #[derive(Clone, Default)]
 pub struct Secrets(pub(crate) Arc<Shared>);
 
@@ -24,22 +25,23 @@ pub(crate) struct Shared {
     pub volume_root: OnceLock<PathBuf>,
     pub link: Opaque,
     pub status: watch::Sender<Option<NodeSecrets>>,
-    /// Services that may still run with former secrets.
+    /// The services that may still be running with the previous secrets.
     pub outdated: watch::Sender<BTreeSet<String>>,
-    /// By WireGuard key, the issuer whose secrets a peer has proven to hold.
+    /// For each peer's WireGuard key, the issuer of the secrets that the peer has proven to hold.
     pub proofs: watch::Sender<BTreeMap<String, Address>>,
-    /// What a worker has fetched: the hash of the settings, and their credentials by service.
+    /// The credentials that a worker has fetched, by service, with the hash of the settings they belong to.
     pub credentials: watch::Sender<(String, BTreeMap<String, Values>)>,
     first_token: Mutex<Option<ApiToken>>,
 }
 
 impl Secrets {
-    /// `None` until the volume has been open.
+    /// Returns the status of the secrets, or `None` until the volume has been unlocked.
     pub fn status(&self) -> Option<NodeSecrets> {
         self.0.status.borrow().clone()
     }
 
-    /// The token of the enrollment. Node and recovery files hold it, so their tunnels keep using it after a rotation.
+    /// Returns the token from enrollment. Node files and recovery files contain it, so their tunnels keep
+    /// using it after a rotation.
     pub fn first_token(&self) -> Option<ApiToken> {
         lock(&self.0.first_token).clone()
     }
@@ -49,7 +51,8 @@ impl Secrets {
         *lock(&self.0.first_token) = digest.map(|digest| ApiToken { digest, scope: Scope::ReadOnly });
     }
 
-    /// Called by the unlock actor, after which the header's digest counts no longer.
+    /// Reads the enrollment's token from the volume, replacing the header's digest. The unlock actor calls
+    /// this.
     pub(crate) fn read_first_token(&self, volume_root: &Path) {
         let token = Vault::at(volume_root).agent_token().ok();
         *lock(&self.0.first_token) =
@@ -61,7 +64,8 @@ impl Secrets {
         if *hash == settings.sha256() { values.clone() } else { BTreeMap::new() }
     }
 
-    /// Services start before the actor has published a status.
+    /// Returns the secret epoch. It falls back on the volume, because services start before the secrets actor
+    /// has published a status.
     pub(crate) fn epoch(&self) -> u64 {
         let stored = || Some(crate::keyring::credentials(self.0.volume_root.get()?).ok()?.epoch());
         self.status().map(|status| status.epoch).or_else(stored).unwrap_or(0)

@@ -19,7 +19,7 @@ impl Default for Timeline {
 }
 
 impl Timeline {
-    /// Ignores what first happens after the boot, such as the start of a service that was enabled later.
+    /// Records a milestone, unless the boot is over. That leaves out, for example, a service enabled later.
     pub fn note(&self, milestone: &str) {
         if !self.has(Phase::Running.name()) {
             self.add(milestone);

@@ -1,5 +1,5 @@
-//! Carries out the owner's statement that sets a service's data aside, brings a copy back or deletes one.
-//! It also keeps an alarm for each service that has such copies, since they count against its quota.
+//! Carries out the owner's statement that sets a service's data aside, restores a copy or deletes one. It
+//! also keeps an alarm for each service that has such copies, since they count against its quota.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::describe;
 use crate::facts::Facts;
 use crate::supervise::Link;
 
-/// A failed prepare step can leave a copy at any time.
+/// How often the copies are listed. Polling is needed, since a failed prepare step can leave one at any time.
 const LIST_EVERY: Duration = Duration::from_secs(60);
 const FAILURE_ALARM_LASTS: Duration = Duration::from_secs(600);
 
@@ -20,7 +20,8 @@ pub async fn follow_data_commands(facts: Facts, services: Link<ServicesActor>) {
     let (mut node, mut statements, mut performed) = (facts.watch(), facts.statements().changes(), None);
     while node.wait_for(|node| node.volume_ready && node.phase.may_run_services()).await.is_ok() {
         let pending = facts.statements().latest::<DataCommand>().filter(|statement| !statement.done);
-        // A full volume cannot record that the command is done, and the service must not stop every minute.
+        // `performed` keeps a command from running twice. A full volume cannot record that it is done, and
+        // the service would otherwise be stopped every minute.
         if let Some(statement) =
             pending.as_ref().filter(|it| performed.replace(it.sequence) != Some(it.sequence))
             && facts.variables().is_some_and(|own| own.node_id == statement.body.node)
@@ -78,7 +79,7 @@ async fn perform(
     moved
 }
 
-/// Ends early when the node goes down, since an open folder would keep the volume from being closed.
+/// Deletes a copy. It stops early during a shutdown, since an open folder would keep the volume from closing.
 async fn delete(facts: &Facts, copies: DataCopies, copy: String) -> Result<(), String> {
     let node = facts.watch();
     let go_on = move || match node.borrow().phase {

@@ -1,16 +1,17 @@
-//! Who may start now, and who stops when: pure functions over names, `after` lists and states.
+//! The order in which services start and stop, as pure functions over names, `after` lists and states.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One service in an order: its name and what it starts after.
+/// A service in the dependency graph: its name and the services that it starts after.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     pub name: String,
     pub after: Vec<String>,
 }
 
-/// Services that are not told yet and whose predecessors have all had their chance. A predecessor that is not in
-/// `settled` at all (its policy was refused, or it is not part of this image) is not waited for.
+/// Returns the services that have not been told to start and whose dependencies have all settled. A
+/// dependency that is missing from `settled` (its profile was rejected, or this image lacks it) is not waited
+/// for.
 pub fn may_start(order: &[Node], told: &BTreeSet<String>, settled: &BTreeMap<String, bool>) -> Vec<String> {
     order
         .iter()
@@ -20,8 +21,8 @@ pub fn may_start(order: &[Node], told: &BTreeSet<String>, settled: &BTreeMap<Str
         .collect()
 }
 
-/// Groups in which services stop: all of one group at once, each group after the one before. The reverse of the
-/// start: nobody stops before those that start after it.
+/// Returns the groups in which services stop: the groups in order, and each group's services in parallel.
+/// This reverses the start, so no service stops before those that start after it.
 pub fn stop_groups(order: &[Node]) -> Vec<Vec<String>> {
     let mut left: Vec<&Node> = order.iter().collect();
     let mut groups = Vec::new();
@@ -30,7 +31,7 @@ pub fn stop_groups(order: &[Node]) -> Vec<Vec<String>> {
         let (stay, go): (Vec<&Node>, Vec<&Node>) =
             left.iter().copied().partition(|node| needed.contains(&node.name));
         if go.is_empty() {
-            // A cycle cannot come from loaded policies; should it, the rest stops at once.
+            // Loaded profiles cannot form a cycle. If there is one anyway, stop the rest together.
             groups.push(stay.iter().map(|node| node.name.clone()).collect());
             return groups;
         }

@@ -1,5 +1,5 @@
-//! Stops all services, each as soon as those that start after it have stopped. A service whose actor has given
-//! up is stopped too, so that it can flush and the volume can be closed.
+//! Stops all services, each as soon as those that start after it have stopped. A service whose actor is no
+//! longer restarted is stopped too, so that it can flush and the volume can be closed.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::run::{collect_leftover, wait_for_exit};
 use crate::service::{ServicePlan, StopInTime};
 use crate::supervise::unless_gone;
 
-/// Lets the shutdown stop these services even if the services actor has given up.
+/// Lets the shutdown stop these services even if the services actor is no longer restarted.
 pub(super) fn offer_direct_stop(roster: &Roster, links: &ServiceLinks, facts: &Facts) {
     let all = Arc::new((Roster { plans: roster.plans.clone(), refused: Vec::new() }, Arc::clone(links)));
     facts.set_direct_stop(Box::new(move |facts, why| {
@@ -22,7 +22,7 @@ pub(super) fn offer_direct_stop(roster: &Roster, links: &ServiceLinks, facts: &F
     }));
 }
 
-/// Stops no further service once `is_cancelled` holds.
+/// Stops all services in reverse dependency order, but no further one once `is_cancelled` returns true.
 pub(crate) async fn stop_all(
     roster: &Roster,
     links: &ServiceLinks,
