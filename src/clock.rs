@@ -1,5 +1,6 @@
-//! Synchronizes the wall clock by SNTP or NTS. It is stepped only while WireGuard is down, because peers reject a handshake
-//! that looks older than the last one; afterwards it is slewed. A majority of the servers that respond must agree.
+//! Synchronizes the wall clock by SNTP or NTS. A majority of the servers that respond must agree. The clock
+//! is stepped only while WireGuard is down, because peers reject a handshake that looks older than the last
+//! one. Afterwards it is slewed.
 
 mod kiss;
 mod nts;
@@ -24,29 +25,32 @@ use crate::ports::Wireguard;
 /// How the status line starts while the clock is not known to be right.
 pub const NOT_SYNCHRONIZED: &str = "not synchronized";
 const NTP_PORT: u16 = 123;
-/// For a name, and again for the answer: a boot waits for both.
+/// The timeout for the first name lookup, and for each response. It is short because the boot waits for both.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// For a name once nobody waits: the C library gives each of three resolvers 5 s.
+/// The timeout for later name lookups. The C library gives each of three resolvers 5 s.
 const NAME_PATIENCE: Duration = Duration::from_secs(15);
-/// NTP's usual longest and shortest interval; the latter after a failure.
+/// The poll intervals after a success and after a failure, which are NTP's usual longest and shortest.
 const ASK_EVERY: Duration = Duration::from_secs(1024);
 const ASK_AGAIN: Duration = Duration::from_secs(64);
-/// Clocks this close agree, seconds.
+/// The largest difference at which two clocks count as agreeing, in seconds.
 const CLOSE: f64 = 2.0;
-/// Slewing this away would take a week, seconds.
+/// The offset that raises an alarm, in seconds. Slewing it away would take a week.
 const ALARMING: f64 = 300.0;
-/// What one server alone may change, seconds: a hardware clock in any local time.
+/// The largest correction that a single server may cause, in seconds. It is enough for a hardware clock that
+/// was set to any local time.
 const ALONE_MAX: f64 = 15.0 * 3600.0;
 
 pub struct Clock {
-    /// Of `agent.toml`, unless the settings have `[time]`; those of the lease are asked as well.
+    /// The servers of `agent.toml`, which `[time]` in the settings overrides. Without NTS, the servers of the
+    /// DHCP lease are asked as well.
     pub servers: Vec<String>,
-    /// Nothing else is believed then, or blocking one port would switch it off.
+    /// Whether to use NTS. There is no fallback to SNTP, or an attacker could disable NTS by blocking one
+    /// port.
     pub nts: bool,
-    /// The verified image's own date, before which it cannot be.
+    /// The date of the verified image. The current time cannot be earlier.
     pub floor: SystemTime,
     pub mesh: Arc<Wireguard>,
-    /// One line for status.
+    /// The clock's line in the status.
     pub state: watch::Sender<String>,
 }
 
@@ -69,7 +73,8 @@ enum ClockError {
 }
 
 impl Clock {
-    /// Says that the network is up after its first attempt, as WireGuard waits for that.
+    /// Keeps the clock synchronized. It marks the network as up only after its first attempt, so that
+    /// WireGuard does not start before the clock could be stepped.
     pub async fn keep(
         &self,
         mut uplink: watch::Receiver<UplinkStatus>,
@@ -143,7 +148,7 @@ impl Clock {
     }
 }
 
-/// What the operator can do about a status line that starts with [`NOT_SYNCHRONIZED`].
+/// Returns advice for the operator on a status line that starts with [`NOT_SYNCHRONIZED`].
 pub fn fix(line: &str) -> &'static str {
     let says = |error: ClockError| line.ends_with(&error.to_string());
     if says(ClockError::Kissed) {
@@ -157,7 +162,7 @@ pub fn fix(line: &str) -> &'static str {
     }
 }
 
-/// Two names of one address have one vote.
+/// Resolves the servers to a set of addresses, so that two names of one address get only one vote.
 async fn resolve(servers: impl Iterator<Item = String>, for_names: Duration) -> BTreeSet<SocketAddr> {
     let look_up = async |name: String| {
         let found = timeout(for_names, tokio::net::lookup_host((name, NTP_PORT))).await;
@@ -166,7 +171,7 @@ async fn resolve(servers: impl Iterator<Item = String>, for_names: Duration) -> 
     join_all(servers.map(look_up)).await.into_iter().flatten().collect()
 }
 
-/// By how many seconds each server that responds is ahead.
+/// Returns, for each server that responds, how many seconds it is ahead of this clock.
 async fn ask(mut addresses: BTreeSet<SocketAddr>, kisses: &Kisses) -> Vec<f64> {
     addresses.retain(|address| kisses.may_ask(&address.to_string(), Instant::now()));
     let offset = async |address: SocketAddr| {
@@ -196,7 +201,7 @@ async fn ask_nts(servers: &[String], limit: Duration, kisses: &Kisses) -> Vec<f6
     nts::ask(&servers, limit, kissed).await
 }
 
-/// The median, and how many agree with it.
+/// Returns the median offset, and the number of servers that agree with it.
 fn agree(mut offsets: Vec<f64>, floor: f64) -> Result<(f64, usize), ClockError> {
     offsets.sort_by(f64::total_cmp);
     let median = *offsets.get(offsets.len() / 2).ok_or(ClockError::Silence)?;
@@ -223,7 +228,7 @@ mod tests {
             let serve = async {
                 while let Ok((_, client)) = server.recv_from(&mut packet).await {
                     received += 1;
-                    // Unsynchronized, version 4, server mode; stratum 0.
+                    // The header says: unsynchronized, version 4, server mode, stratum 0.
                     packet[..2].copy_from_slice(&[0b11_100_100, 0]);
                     packet[12..16].copy_from_slice(code);
                     packet.copy_within(40..48, 24);

@@ -1,6 +1,7 @@
-//! Diagnosis without a shell: the doctor's checks, the kernel log, processes, disk use and sockets.
-//! Each request runs on a thread and runtime of its own, so a hung disk or resolver blocks neither the actors nor the API.
-//! Nothing here reads a command line, an environment or a service's file, or reports a name inside a service's folder.
+//! Diagnosis without a shell: the doctor's checks, the kernel log, processes, disk use and sockets. Each
+//! request runs on its own thread and runtime, so a hung disk or resolver blocks neither the actors nor the
+//! API. Nothing here reads a command line, an environment or a service's file, or reports a name inside a
+//! service's folder.
 
 mod boot;
 mod disks;
@@ -26,9 +27,10 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::api::Node;
 use crate::platform::{Platform, RESOLV_CONF, Settings, Visibility};
 
-/// Requests at a time: a node's page and an operator at the CLI. A thread that hangs keeps its place.
+/// The maximum number of concurrent requests, enough for a node's web page and an operator at the CLI. A hung
+/// thread keeps counting against it.
 const THREADS: usize = 4;
-/// For a place and the result together. The gateway waits 15 s.
+/// The time limit for a request, including the wait for a free thread. The gateway waits 15 s.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 const PROC: &str = "/proc";
 
@@ -36,17 +38,17 @@ const PROC: &str = "/proc";
 #[derive(Clone)]
 pub struct Sources {
     pub(crate) logs: Logs,
-    /// That of the image, in Unix seconds. A development node has none.
+    /// The image's date, in Unix seconds. A development node has none.
     pub(crate) source_date: Option<u64>,
     visibility: Visibility,
-    /// Each service with the user it runs as.
+    /// Each service's name and uid.
     users: Vec<(String, u32)>,
     run: PathBuf,
     mesh_network: Ipv4Net,
     time_servers: Vec<String>,
     update_url: Option<String>,
     guardian_port: u16,
-    /// Of the loopback listener of this node's gateway.
+    /// The address of the loopback listener of this node's gateway.
     gateway_address: Option<String>,
     threads: Arc<Semaphore>,
 }
@@ -89,7 +91,7 @@ impl Sources {
         }
     }
 
-    /// For a node of which only the volume is known.
+    /// Returns the sources for a node of which only the volume is known.
     pub(crate) fn of_volume(root: &Path) -> Self {
         Self {
             logs: Logs::at(&root.join("logs")),
@@ -133,7 +135,8 @@ impl Sources {
         let Ok(Ok(place)) = place else { return Err(DiagnosisError::Busy) };
         let (sources, node, (send, result)) = (self.clone(), node.clone(), oneshot::channel());
         let work = move || {
-            // Released last: dropping the runtime waits for name lookups that outlived their timeout.
+            // The permit is released last, since dropping the runtime waits for name lookups that outlived
+            // their timeout.
             let _place = place;
             let _caller_gone = match actix_rt::Runtime::new() {
                 Ok(runtime) => send.send(runtime.block_on(sources.examine(&node, topic))),
@@ -175,7 +178,7 @@ fn unix_seconds(time: SystemTime) -> u64 {
     time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-/// The first [`ENTRIES_MAX`] entries, with a note if there were more.
+/// Returns the first [`ENTRIES_MAX`] entries, and adds a note if there were more.
 fn first<T>(mut entries: Vec<T>, what: &str, notes: &mut Vec<String>) -> Vec<T> {
     if entries.len() > ENTRIES_MAX {
         notes.push(format!("{} {what} are not shown", entries.len() - ENTRIES_MAX));
@@ -186,7 +189,7 @@ fn first<T>(mut entries: Vec<T>, what: &str, notes: &mut Vec<String>) -> Vec<T> 
 
 #[cfg(test)]
 impl Sources {
-    /// With one service, `rqlite`, that runs as user 1001.
+    /// Returns sources with one service, `rqlite`, which runs as user 1001.
     pub(crate) fn with_rqlite(root: &Path) -> Self {
         Self { users: vec![("rqlite".into(), 1001)], run: root.into(), ..Self::of_volume(root) }
     }

@@ -1,13 +1,13 @@
-//! Facts about the running machine for status: memory of the agent, processes with uid 0, disk space.
-//! Read at each call; nothing is cached.
+//! Facts about the running machine for the status: the agent's memory, processes with uid 0, and disk space.
+//! They are read at each call and never cached.
 
 use std::fs;
 use std::path::Path;
 
-/// Flag of field 9 of /proc/PID/stat: a kernel thread (include/linux/sched.h).
+/// The flag in field 9 of `/proc/PID/stat` that marks a kernel thread (`include/linux/sched.h`).
 const PF_KTHREAD: u64 = 0x0020_0000;
 
-/// Resident set of this process, bytes; 0 when /proc cannot be read.
+/// Returns the resident set of this process in bytes, or 0 if `/proc` cannot be read.
 pub fn rss_bytes() -> u64 {
     let statm = fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let pages: u64 = statm.split(' ').nth(1).and_then(|pages| pages.parse().ok()).unwrap_or(0);
@@ -15,14 +15,14 @@ pub fn rss_bytes() -> u64 {
     pages * page_bytes as u64
 }
 
-/// How full the file system is for services, as df counts.
+/// Returns how full the file system is, in percent. Like `df`, it leaves out the blocks reserved for root.
 pub fn disk_percent(path: &Path) -> Option<u8> {
     let size = nix::sys::statvfs::statvfs(path).ok()?;
     let used = size.blocks().saturating_sub(size.blocks_free());
     u8::try_from((100 * used).div_ceil((used + size.blocks_available()).max(1))).ok()
 }
 
-/// How many processes below `proc_root` run with a real, effective, saved or file-system uid of 0.
+/// Returns how many processes below `proc_root` run with a real, effective, saved or file-system uid of 0.
 /// Kernel threads are not counted.
 pub fn root_processes(proc_root: &Path) -> u32 {
     let Ok(entries) = fs::read_dir(proc_root) else { return 0 };
@@ -41,7 +41,8 @@ fn is_root_process(process: &Path) -> bool {
 }
 
 pub fn is_kernel_thread(stat: &str) -> bool {
-    // Fields count from the last `)`: the command name may hold spaces and brackets. Field 9 is the 7th after it.
+    // Fields are counted from the last `)`, since the command name may hold spaces and brackets. Field 9 is
+    // the 7th after it.
     let flags = stat.rfind(')').and_then(|end| stat.get(end + 2..)).and_then(|rest| rest.split(' ').nth(6));
     flags.and_then(|flags| flags.parse::<u64>().ok()).is_some_and(|flags| flags & PF_KTHREAD != 0)
 }

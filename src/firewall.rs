@@ -1,5 +1,6 @@
-//! What this node's packet filter lets through: what profiles declare, what the agent needs, WireGuard once it is up, and port 9999
-//! until the node is enrolled. How that is done is `orama_firewall`'s matter.
+//! Decides what this node's packet filter allows: the ports that profiles declare, those that the agent
+//! needs, WireGuard once it is up, and port 9999 until the node is enrolled. `orama_firewall` applies the
+//! rules.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -28,7 +29,7 @@ const OWN: [(&str, Opening); 5] = [
 #[error("cannot set up the packet filter")]
 pub struct FirewallError(#[source] std::io::Error);
 
-/// What the kernel has.
+/// The rules that are currently loaded in the kernel.
 #[derive(Clone, Default)]
 pub struct Firewall(Arc<Mutex<Filter>>);
 
@@ -36,7 +37,7 @@ pub struct Firewall(Arc<Mutex<Filter>>);
 struct Filter {
     entries: Vec<Entry>,
     limits: Vec<(Ipv4Addr, Limit)>,
-    /// Ports of services that a worker has no business with.
+    /// Pairs of a worker's address and a service port that this worker may not reach.
     closed: Vec<(Ipv4Addr, u16)>,
 }
 
@@ -63,13 +64,15 @@ impl Filter {
     }
 }
 
-/// Some services ask for no password in the mesh. A worker reaches the ports that its own services listen on or name as
-/// their destinations, public ones, and those of Raft groups: they check a secret, and it may have to leave them.
+/// Returns the ports that a worker may not reach, since some services require no password inside the mesh.
+/// `runs` says which services run on that worker. The ports that those listen on or connect to stay open, and
+/// so do public ports. Ports of Raft groups stay open too, since they check a secret and the worker may have
+/// to leave the group.
 fn closed_ports(policies: &[Arc<Policy>], runs: impl Fn(&str) -> bool) -> BTreeSet<u16> {
     let (mut closed, mut open) = (BTreeSet::new(), BTreeSet::new());
     for policy in policies {
         let listens = policy.landlock.tcp_bind.iter().flatten().copied();
-        // Its gateway passes public connections there.
+        // The TLS port stays open, because the worker's gateway forwards public connections to it.
         open.extend(policy.tls().map(|tls| tls.port));
         if runs(&policy.name) {
             open.extend(listens.chain(policy.landlock.tcp_connect.iter().flatten().copied()));
@@ -95,7 +98,7 @@ fn entries_of(policy: &Policy) -> Vec<Entry> {
 }
 
 impl Firewall {
-    /// Before any interface is up.
+    /// Installs the initial rules. It must be called before any interface is up.
     pub fn raise(policies: &[Arc<Policy>]) -> Result<Self, FirewallError> {
         let firewall = Self::default();
         firewall.change(|Filter { entries, .. }| {
@@ -105,9 +108,10 @@ impl Firewall {
         Ok(firewall)
     }
 
-    /// Keeps the openings of these services at their current profiles, and closes those of one that is turned off.
+    /// Keeps the open ports of these services in line with their current profiles, and closes the ports of a
+    /// service that is turned off.
     pub async fn follow_profiles(self, facts: Facts, services: Vec<String>) {
-        // It was never raised where the network is another system's.
+        // No filter was installed if the node uses another system's network, so there is nothing to update.
         if self.rules().is_empty() {
             return;
         }
@@ -121,16 +125,17 @@ impl Firewall {
         }
     }
 
-    /// The gateway may have chosen another port than the image.
+    /// Opens WireGuard's port in place of any earlier one, as the gateway may choose another port than the
+    /// image.
     pub fn open_wireguard(&self, port: u16) -> Result<(), FirewallError> {
         self.change(|Filter { entries, .. }| {
             entries.retain(|entry| !matches!(entry.opening, Opening::Wireguard(_)));
-            // First, as most packets are its.
+            // This rule goes first, because most packets are WireGuard's.
             entries.insert(0, Entry { of: "WireGuard".into(), uid: ROOT, opening: Opening::Wireguard(port) });
         })
     }
 
-    /// Replaces the limits on single peers.
+    /// Replaces the limits on which ports individual peers may reach.
     pub fn restrict(&self, peers: &[(Ipv4Addr, Reach)]) -> Result<(), FirewallError> {
         let limit = |reach| match reach {
             Reach::GuardianOnly => Limit::OnlyTcp(GUARDIAN_PORT),
@@ -141,7 +146,8 @@ impl Firewall {
         })
     }
 
-    /// A node enrolls again only after a reboot.
+    /// Closes the enrollment port once the node is past enrollment. It never has to be reopened, since a node
+    /// enrolls again only after a reboot.
     pub async fn close_after_enrollment(self, facts: Facts) {
         let may_enroll = |phase| matches!(phase, Phase::Starting | Phase::Enrolling | Phase::Provisioning);
         let _ = facts.watch().wait_for(|node| !may_enroll(node.phase)).await;
@@ -246,7 +252,7 @@ mod tests {
         assert!(has(&[1, 443]));
         let off = Document::parse("services.app.run = false", &Document::default()).unwrap();
         facts.statements().accept(off.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
-        // As at the next boot.
+        // Load the volume's state again, as the next boot would.
         facts.set_volume_ready(true);
         assert!(has(&[1]));
     }

@@ -1,4 +1,5 @@
-//! The parts of the agent. `main.rs` makes PID 1 of them, and `dev/` a node on a developer's machine.
+//! The parts of the agent. `main.rs` assembles them into PID 1, and `dev/` into a node on a developer's
+//! machine.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 

@@ -1,6 +1,7 @@
-//! `orama-agent`: PID 1 of an OramaOS node and its only root process. Reads as the story of a boot: mounts,
-//! console, kernel settings, configuration, actors, and at the end the machine's end. If anything before the
-//! actors fails, the process ends, the kernel panics and reboots, and boot counting does the rest.
+//! `orama-agent` is PID 1 of an OramaOS node and its only root daemon. It sets up the mounts, the console and
+//! the kernel settings, reads the configuration, runs the actors, and finally reboots or powers off. If a
+//! step before the actors fails, the process exits and the kernel panics and reboots. Boot counting then
+//! rolls back a release that is on trial.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -29,7 +30,8 @@ fn main() -> ExitCode {
     match prepare() {
         Ok((screen, missed)) => {
             let Err(error) = run(&screen, missed);
-            // Into the boot's record, too: nobody else will tell why this image did not start.
+            // The line also goes into the boot record, which is the only trace of why this image did not
+            // start.
             screen.line(&orama_actors::describe(&*error));
             screen.terminal.finish();
         }
@@ -40,7 +42,8 @@ fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Mounts, console and log: from here on there is somebody who can be told. Also gives what did not work.
+/// Sets up the allocator, the mounts, the console and the log, after which errors can be reported. Also
+/// returns a warning for each allocator option that could not be set.
 fn prepare() -> Result<(Arc<Screen>, Vec<String>), Failure> {
     let not_taken = pid1::memory::keep_little();
     pid1::mounts::mount_early()?;
@@ -67,7 +70,8 @@ fn run(screen: &Arc<Screen>, not_taken: Vec<String>) -> Result<Infallible, Failu
     Err(format!("cannot reboot or power off: {}", pid1::power::end(end)).into())
 }
 
-/// What the console says is kept for whoever asks after a boot that failed, and so is why the kernel panicked before.
+/// Starts copying console lines to the slot's boot record, so that a failed boot can be diagnosed later. The
+/// kernel's messages from an earlier panic are printed, and so recorded too.
 fn keep_record(screen: &Screen, slot: &Path) {
     let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
     match id.and_then(|id| Record::begin(slot, id.trim_end())) {

@@ -1,5 +1,5 @@
-//! What only PID 1 does: the first mounts, kernel settings, collecting orphans, the watchdog, the last sync.
-//! Owns no policy: when to reboot is the boot actor's decision, this file only carries it out.
+//! The duties of PID 1: the first mounts, kernel settings, reaping orphans, the watchdog and the final sync.
+//! The boot actor decides when to reboot; these modules only carry it out.
 
 pub mod button;
 pub mod hardening;

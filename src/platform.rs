@@ -1,5 +1,5 @@
-//! What the agent needs from the machine under it. `wiring` starts the same actors on every platform. The only one in an
-//! image is [`Hardware`]; `dev/` runs nodes as processes.
+//! What the agent needs from the machine that it runs on. `wiring` starts the same actors on every platform.
+//! An image contains only [`Hardware`]; `dev/` has platforms that run nodes as processes.
 
 mod hardware;
 
@@ -33,19 +33,21 @@ pub type Failure = Box<dyn std::error::Error>;
 const POLICIES: &str = "/etc/orama/policies";
 const OVERLAP_ALARM: &str = "network-overlap";
 const FALLBACK_ALARM: &str = "network-fallback";
-/// Below [`RUN`].
+/// The path of the resolver configuration, relative to [`RUN`].
 pub(crate) const RESOLV_CONF: &str = "names/resolv.conf";
 
-/// Each method is called once per boot, inside the actix system.
+/// The machine that a node runs on. Its methods are called while the agent starts, inside the actix system.
 pub trait Platform {
     /// Starts what the machine needs while the actors work, such as feeding a watchdog.
     fn attend(&self, registry: &Registry);
     fn system(&self) -> Result<System, Failure>;
-    /// Where settings are kept that are needed before unlock. Without a disk, `agent.toml` has the last word on them.
+    /// Returns the disk that stores the settings needed before unlock. Without one, only `agent.toml` sets
+    /// them.
     fn boot_disk(&self) -> Option<&BootDisk> {
         None
     }
-    /// Where a provider's config drive may be. By default nowhere, as the devices are another system's.
+    /// Returns the devices to search for a provider's config drive. The default is none, for a node that does
+    /// not own the machine's devices.
     fn block_devices(&self) -> Vec<PathBuf> {
         Vec::new()
     }
@@ -58,7 +60,8 @@ pub trait Platform {
         console: &Arc<dyn Console>,
     ) -> Result<Network, Failure>;
     fn volume(&self, config: &Config) -> Result<Volume, Failure>;
-    /// What enrollment checks before it formats. By default nothing, as disk and memory are another system's.
+    /// Returns the disk and memory sizes that enrollment checks before it formats. The default is `None`, for
+    /// a node that shares them with another system.
     fn capacity(&self) -> Option<Capacity> {
         None
     }
@@ -77,19 +80,19 @@ pub trait Platform {
 /// How much of the machine belongs to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Visibility {
-    /// Only its folder: processes, sockets, network and kernel are another system's.
+    /// The node owns only its folder. Processes, sockets, network and kernel belong to another system.
     Guest,
-    /// Its processes and network, but not the kernel.
+    /// The node has its own processes and network, but shares the kernel.
     Namespaces,
     Machine,
 }
 
-/// The release that runs, and this boot of it.
+/// The running release and the current boot.
 pub struct System {
     pub image: Image,
     pub root_hash: String,
     pub slots: Arc<dyn Slots>,
-    /// The boot partition, where tries are counted.
+    /// The boot partition, which holds the boot counters.
     pub esp: Option<PathBuf>,
     pub boot_id: String,
     /// The kernel's uptime when this boot began.
@@ -99,7 +102,7 @@ pub struct System {
 pub struct Network {
     pub mesh: Arc<dyn Mesh>,
     pub firewall: Firewall,
-    /// `None` where the network is another system's.
+    /// The uplink, or `None` if the node uses another system's network.
     pub uplink: Option<Uplink>,
     /// The public addresses at this moment.
     pub addresses: Arc<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync>,
@@ -113,7 +116,7 @@ pub struct Volume {
     pub tpm_use: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
-/// What a node is told, whatever it runs on.
+/// The configuration and paths that a node is started with, on any platform.
 pub struct Settings {
     pub config: Config,
     /// The folder of service profiles.
@@ -128,7 +131,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// With the places that an image has.
+    /// Returns the settings with the paths and addresses that an image uses.
     pub fn of_image(config: Config) -> Self {
         Self {
             config,
@@ -141,7 +144,8 @@ impl Settings {
     }
 }
 
-/// Starts the uplink, narrates it and fits the mesh to it. Nobody waits for it: an enrolled node reads its header meanwhile.
+/// Starts the uplink, reports its changes on the console, and keeps the mesh's MTU in line with it. It does
+/// not wait for an address, so that an enrolled node can read its header meanwhile.
 pub fn bring_up_uplink(
     network: UplinkConfig,
     virtual_cards: &'static [&'static str],
@@ -173,7 +177,7 @@ pub fn bring_up_uplink(
     uplink
 }
 
-/// Says on the console, and by an alarm, that DHCP is tried in place of a seed's network.
+/// Reports on the console and by an alarm when DHCP is tried because the seed's network cannot be applied.
 fn report_fallback(uplink: &Uplink, facts: &Facts, console: &Arc<dyn Console>) {
     let (tasks, fallback, facts, console) =
         (facts.tasks(), uplink.fallback(), facts.clone(), Arc::clone(console));
@@ -192,7 +196,7 @@ fn report_fallback(uplink: &Uplink, facts: &Facts, console: &Arc<dyn Console>) {
     });
 }
 
-/// [`Network::addresses`] of a machine with an uplink.
+/// Returns the [`Network::addresses`] function for a machine with an uplink.
 pub fn addresses_of(uplink: watch::Receiver<UplinkStatus>) -> Arc<dyn Fn() -> Vec<Ipv4Addr> + Send + Sync> {
     Arc::new(move || uplink.borrow().lease().map(|lease| lease.address.addr()).into_iter().collect())
 }

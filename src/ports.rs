@@ -1,5 +1,5 @@
-//! The real world behind the actors' ports: terminals, the kernel's WireGuard, the end of the machine.
-//! Each is an adapter of a few lines; what they adapt lives in `crates/` and in the `pid1` module.
+//! The real implementations of the actors' ports: the console, WireGuard, and reboot or power-off. Each is a
+//! thin adapter over code in `crates/` or in the `pid1` module.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,14 +18,14 @@ use crate::console::{Terminal, uptime_seconds};
 use crate::firewall::Firewall;
 use crate::pid1::power::End;
 
-/// Console lines, kept in the agent's log too so that the gateway can show them.
+/// The console. Its lines also go to the agent's log, so that the gateway can show them.
 pub struct Screen {
     pub terminal: Arc<Terminal>,
     pub log: AgentLog,
 }
 
 impl Screen {
-    /// Also becomes the receiver of this process's log, so there can be only one.
+    /// Creates the console and installs it as the process's log subscriber, so it may be called only once.
     pub fn install(terminal: Terminal, filter: Targets) -> Arc<Self> {
         let (terminal, log) = (Arc::new(terminal), AgentLog::default());
         let layer = LogLayer { log: log.clone(), terminal: Arc::clone(&terminal) };
@@ -50,7 +50,7 @@ impl Console for Screen {
     }
 }
 
-/// Hands the decision to end to the main thread, which waits on the other half.
+/// Passes the decision to reboot or power off to the main thread, which waits on the receiver of `end`.
 pub struct PowerSwitch {
     pub end: watch::Sender<Option<End>>,
     pub screen: Arc<Screen>,
@@ -68,20 +68,20 @@ impl Power for PowerSwitch {
     }
 }
 
-/// The node's WireGuard interface. One lock: changes to an interface never interleave.
+/// The node's WireGuard interface. A lock keeps changes to the interface from interleaving.
 pub struct Wireguard {
     backend: Backend,
     firewall: Firewall,
     interface: Mutex<Option<Interface>>,
-    /// Under a lock of its own: whoever holds the other keeps the clock from being stepped.
+    /// The uplink's MTU. It has its own lock, because holding `interface` keeps the clock from being stepped.
     uplink_mtu: Mutex<u32>,
 }
 
-/// The former name.
+/// An alias of [`Wireguard`], kept for compatibility.
 pub type KernelMesh = Wireguard;
 
 impl Wireguard {
-    /// The kernel's.
+    /// Returns an interface that uses the kernel's WireGuard, behind `firewall`.
     pub fn behind(firewall: Firewall) -> Self {
         Self::on(Backend::Kernel, firewall)
     }
@@ -95,7 +95,8 @@ impl Wireguard {
         }
     }
 
-    /// Makes the tunnel's packets fit the uplink, now and when the interface comes up. `None`: its MTU has not changed.
+    /// Fits the tunnel's MTU to the uplink's, now and whenever the interface comes up. `None` keeps the last
+    /// known MTU of the uplink.
     pub fn fit(&self, uplink_mtu: Option<u16>) -> Result<(), MeshFailure> {
         let mut known = self.uplink_mtu.lock().unwrap_or_else(PoisonError::into_inner);
         *known = uplink_mtu.map_or(*known, u32::from);
@@ -103,7 +104,7 @@ impl Wireguard {
             .map_err(|error| MeshFailure(format!("cannot set the MTU of {INTERFACE}: {error}")))
     }
 
-    /// Does it unless the interface is up, or coming up.
+    /// Runs `work` and returns its result, unless the interface is up or coming up.
     pub fn while_down<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         let interface = self.interface.try_lock().ok()?;
         interface.is_none().then(work)
@@ -122,14 +123,15 @@ impl Wireguard {
 
 impl Mesh for Wireguard {
     fn up(&self, config: &WgConfig) -> Result<(), MeshFailure> {
-        // Before there is a mesh address that anything could listen on.
+        // This must happen before there is a mesh address that a service could listen on.
         orama_mesh::confine(INTERFACE).map_err(|error| {
             MeshFailure(format!("cannot keep the mesh's addresses off other interfaces: {error}"))
         })?;
         let port = config.listen_port.unwrap_or(orama_protocol::WIREGUARD_PORT);
         self.firewall.open_wireguard(port).map_err(|error| MeshFailure(describe(&error)))?;
         let mut interface = self.interface.lock().unwrap_or_else(PoisonError::into_inner);
-        // After a failed provisioning. A kernel interface is adopted instead.
+        // A failed provisioning leaves its interface behind. A userspace interface is reconfigured here, and
+        // `Interface::up` adopts a kernel one.
         let up = match interface.as_mut().filter(|_| self.backend == Backend::Userspace) {
             Some(earlier) => earlier.apply(config),
             None => Interface::up(INTERFACE, config, self.backend).map(|up| *interface = Some(up)),

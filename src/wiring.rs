@@ -1,5 +1,5 @@
-//! The composition root: the only place where actors are started and given what they need, on every platform. Ends when
-//! the boot actor (or a supervisor that gave up) has decided how the machine ends.
+//! The composition root, which starts the actors and gives them their dependencies on every platform. It
+//! returns when the boot actor, or a supervisor that has given up, decides to reboot or power off.
 
 mod actors;
 mod loops;
@@ -43,23 +43,24 @@ use crate::{directory, names, roster, seed, shipping};
 
 /// Where the data volume is mounted.
 pub const VOLUME_ROOT: &str = "/opt/orama/.orama";
-/// In memory.
+/// The folder, on a tmpfs, for sockets and other files that last one boot.
 pub const RUN: &str = "/run/orama";
-/// The service that may change WireGuard peers, and where, below [`RUN`]; its profile names the same.
+/// The service that may change WireGuard peers, and its socket relative to [`RUN`]. Its profile must name the
+/// same socket.
 const GATEWAY_SERVICE: &str = "gateway";
 const GATEWAY_SOCKET: &str = "gateway/agent.sock";
 pub(crate) const ARCH: &str = "amd64";
-/// Below [`RUN`].
+/// The path of the hosts file, relative to [`RUN`].
 const HOSTS: &str = "names/hosts";
-/// Pause before the API is bound again: its address appears a moment after the interface.
+/// The pause before binding a server is retried. The mesh address appears a moment after the interface.
 const BIND_AGAIN: Duration = Duration::from_millis(500);
 
-/// One boot of a real node.
+/// Runs a real node until it reboots or powers off.
 pub async fn run(config: Config, image: Image, disk: BootDisk, screen: Arc<Screen>) -> Result<End, Failure> {
     run_on(&Hardware { image, disk }, Settings::of_image(config), screen).await
 }
 
-/// One boot of a node.
+/// Runs a node on `platform` until it reboots or powers off.
 pub async fn run_on(
     platform: &dyn Platform,
     mut settings: Settings,
@@ -182,7 +183,7 @@ pub async fn run_on(
     end.ok_or_else(|| "cannot shut down: no reboot or power-off was requested".into())
 }
 
-/// The packet filter and the gateway's directory follow the profiles and where they run.
+/// Keeps the packet filter and the gateway's directory in line with the profiles and their placement.
 fn follow_placement(actors: &Actors, firewall: Firewall, services: Vec<String>) {
     let (facts, file) =
         (&actors.registry.facts, actors.run.join(GATEWAY_SOCKET).with_file_name(DIRECTORY_FILE));
@@ -194,7 +195,7 @@ fn follow_placement(actors: &Actors, firewall: Firewall, services: Vec<String>) 
         .until_done("firewall", move || firewall.clone().follow_profiles(known.clone(), services.clone()));
 }
 
-/// The owner's statements, finalizing, and the secrets that follow from them.
+/// Sets up finalizing, and starts the secrets and statements actors. Returns the latter's outlet for `Load`.
 fn start_decisions(
     actors: &Actors,
     owner: Option<Address>,
@@ -208,7 +209,8 @@ fn start_decisions(
     statements::start(facts, (actors.record.clone(), owner), root, finalizer.clone(), pause, restarts)
 }
 
-/// Keeps the operating system new, and tells the others what this node has of it.
+/// Starts the update actor, the server for peers, and the loops that learn of new members from peers and copy
+/// the owner's checkpoint into the header.
 fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timings) {
     let (registry, volume_root) = (&actors.registry, actors.volume.root());
     let settings = Arc::new(UpdateSettings {
@@ -244,7 +246,7 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
     tasks.forever("checkpoint", move || orama_actors::custody::checkpoint::follow(all.clone()));
 }
 
-/// While the volume is open, as the pieces are in there.
+/// Runs the server for peers while the volume is open, since the pieces of releases are stored there.
 async fn serve_releases(registry: Registry, volume_root: PathBuf, slots: Arc<dyn Slots>) {
     let mut facts = registry.facts.watch();
     loop {
@@ -280,7 +282,8 @@ fn enroll_settings(settings: &Settings, image: &Image, network: &Network) -> Res
     })
 }
 
-/// What enrollment checks before it formats. A disk or memory that was enlarged counts after a reboot.
+/// Returns a function that reports the conditions that enrollment checks before it formats. Disk and memory
+/// are measured once, so enlarging them takes effect after a reboot.
 fn survey(platform: &dyn Platform, network: &Network, memory_needed_bytes: u64) -> Survey {
     let (capacity, uplink, clock) = (platform.capacity(), network.uplink.clone(), network.clock.clone());
     Arc::new(move || Conditions {
@@ -291,7 +294,8 @@ fn survey(platform: &dyn Platform, network: &Network, memory_needed_bytes: u64) 
     })
 }
 
-/// Where this node's gateway, which runs as `uid`, asks for WireGuard peers and for the cluster secret.
+/// Serves the socket through which this node's gateway, running as `uid`, changes WireGuard peers and gets
+/// the cluster secret.
 fn serve_gateway(actors: &Actors, uid: u32) {
     let (mesh, record) = (Arc::clone(&actors.mesh), actors.record.clone());
     let limit = orama_protocol::mesh_control::LINE_LIMIT_BYTES;
@@ -307,7 +311,7 @@ fn serve_gateway(actors: &Actors, uid: u32) {
     });
 }
 
-/// Listens once the node has a WireGuard address and a token, and not before.
+/// Serves the agent's API, starting once the node has a mesh address and a token.
 pub async fn serve_api(node: Node) {
     let sources = Sources::of_volume(&node.volume_root);
     serve_api_with(node, sources).await;

@@ -8,25 +8,26 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// After the first `RATE`: twice the normal interval. It doubles with each further one.
+/// The pause after the first `RATE`, which is twice the normal interval. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_secs(2 * super::ASK_EVERY.as_secs());
 const LONGEST_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Copy, Debug)]
 pub enum Kiss {
-    /// `DENY` or `RSTR`.
+    /// The server sent `DENY` or `RSTR`.
     Deny,
     Rate,
 }
 
-/// By server: when it last sent one, and the pause from then on.
+/// For each server, the time of its last kiss and the length of the pause that began then.
 #[derive(Default)]
 pub struct Kisses(RefCell<BTreeMap<String, (Instant, Duration)>>);
 
 impl Kisses {
     pub fn record(&self, server: &str, kiss: Kiss, now: Instant) {
         let mut servers = self.0.borrow_mut();
-        // A pool has a different address for each lookup.
+        // Drop old entries. A pool returns a different address for each lookup, so the map would keep
+        // growing.
         servers.retain(|_, (at, _)| now < *at + 2 * LONGEST_PAUSE);
         let pause = match (kiss, servers.get(server)) {
             (Kiss::Deny, _) => LONGEST_PAUSE,

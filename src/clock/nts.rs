@@ -1,4 +1,5 @@
-//! Time from servers that prove who they are (RFC 8915). Their certificates are judged by the clock as it is.
+//! Gets the time from authenticated servers by NTS (RFC 8915). Their certificates are validated against the
+//! current clock, even if that is wrong.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,11 +7,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use rkik_nts::{AddressFamily, Error, NtsClient, NtsClientConfig};
 
-/// By how many seconds each server that answers in time is ahead. Two names of one address have one vote.
-/// `kissed` receives the name and code of each server that sends a kiss-o'-death.
+/// Returns, for each server that responds in time, how many seconds it is ahead. Two names of one address get
+/// only one vote. `kissed` receives the name and code of each server that sends a kiss-o'-death.
 pub async fn ask(servers: &[String], limit: Duration, kissed: impl Fn(&str, &str)) -> Vec<f64> {
     let offset = async |name: &String| {
-        // The client reports a kiss only when its own timeout expires, and by default it would ask again first.
+        // The client reports a kiss only when its own timeout expires, and by default it would retry first.
+        // So it gets a shorter timeout than `limit`, and no retries.
         let config = NtsClientConfig::new(name).with_timeout(limit * 2 / 3).with_max_retries(0);
         let mut client = NtsClient::new(config.with_address_family(AddressFamily::Ipv4));
         let exchange = async {

@@ -1,4 +1,5 @@
-//! Shows where the time of this boot went. No row is ever a failure: a boot may wait for peers or for the owner.
+//! Shows where the time of this boot went. No row is ever a failure, since a boot may have to wait for peers
+//! or for the owner.
 
 use orama_protocol::diagnosis::Check;
 
@@ -12,7 +13,7 @@ pub(super) fn check(node: &Node) -> Vec<Check> {
     rows(node.registry.facts.boot_timeline().into_iter().map(since_kernel))
 }
 
-/// Takes each milestone with its seconds since the kernel started.
+/// Returns one row per milestone. Each milestone comes with its time in seconds since the kernel started.
 fn rows(milestones: impl IntoIterator<Item = (String, f64)>) -> Vec<Check> {
     let mut previous = 0.0;
     let row = |(name, seconds): (String, f64)| {

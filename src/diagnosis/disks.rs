@@ -1,5 +1,5 @@
-//! Disk use: the data volume, the folder in memory, and totals for each service. A service controls what is inside its
-//! folder, so the walk follows no link, has a deadline, and reports only sums.
+//! Measures the disk use of the data volume, the tmpfs under `/run`, and each service. A service controls
+//! what is inside its folder, so the walk follows no link, has a deadline, and reports only sums.
 
 use std::ffi::CStr;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,11 @@ use super::Sources;
 use crate::api::Node;
 use crate::platform::Visibility;
 
-/// For all folders together.
+/// The time limit for walking all folders together.
 const WALK_LIMIT: Duration = Duration::from_secs(5);
-/// Each level holds a file descriptor of PID 1.
+/// The deepest level that is walked. Each level holds one of PID 1's file descriptors open.
 const DEPTH_MAX: usize = 32;
-/// In the volume; it has a folder for each service.
+/// The folder in the volume that holds one folder for each service.
 const DATA: &str = "data";
 const FOLDER: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 
@@ -43,12 +43,12 @@ pub fn measure(sources: &Sources, node: &Node, notes: &mut Vec<String>) -> io::R
     let end = orama_runtime::now() + WALK_LIMIT;
     for (index, folder) in folders.iter().enumerate() {
         let Ok(open) = Dir::open(&root.join(folder), FOLDER, Mode::empty()) else { continue };
-        // Half of the time that is left, so that one huge folder leaves some for the others.
+        // Each folder but the last gets half of the remaining time, so that a huge one cannot use it all.
         let share = if index + 1 == folders.len() { 1 } else { 2 };
         let deadline = orama_runtime::now() + end.saturating_duration_since(orama_runtime::now()) / share;
         let name = format!("volume/{}", folder.display());
         let mut used = DiskUse { name, used_bytes: 0, total_bytes: None, used_inodes: 0, total_inodes: None };
-        // An open folder would keep the volume from being unmounted.
+        // The walk stops when the volume closes, since an open folder would keep it from being unmounted.
         if !walk(&open, DEPTH_MAX, &mut used, &|| orama_runtime::now() < deadline && is_open()) {
             notes.push(format!(
                 "{} is too large or too deep to count, and uses at least this much; see the metric orama_service_disk_bytes",
@@ -66,7 +66,7 @@ fn file_system(name: &str, path: &Path) -> io::Result<DiskUse> {
     Ok(DiskUse {
         name: name.into(),
         used_bytes: used * size.fragment_size(),
-        // Without the blocks reserved for root, as in the percentage that status shows.
+        // The total excludes the blocks reserved for root, as does the percentage in the status.
         total_bytes: Some((used + size.blocks_available()) * size.fragment_size()),
         used_inodes: size.files().saturating_sub(size.files_free()),
         total_inodes: Some(size.files()),
@@ -84,7 +84,7 @@ fn walk(folder: &Dir, depth: usize, used: &mut DiskUse, go_on: &dyn Fn() -> bool
         if name == c"." || name == c".." {
             continue;
         }
-        // It may have been deleted meanwhile.
+        // The entry may have been deleted since it was listed.
         let Ok(stat) = fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW) else { continue };
         used.used_bytes += stat.st_blocks as u64 * 512;
         used.used_inodes += 1;

@@ -1,4 +1,5 @@
-//! One DNS query to one resolver (RFC 1035). The C library hides which resolver failed, and its lookups cannot be cancelled.
+//! Sends one DNS query to one resolver (RFC 1035). The C library is not used, because it hides which resolver
+//! failed, and its lookups cannot be cancelled.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -22,19 +23,19 @@ pub enum LookupError {
     Network(#[from] io::Error),
 }
 
-/// Whether `resolver` has an IPv4 address for `name`.
+/// Succeeds if `resolver` has an IPv4 address for `name`.
 pub async fn look_up(resolver: SocketAddr, name: &str) -> Result<(), LookupError> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
     socket.connect(resolver).await?;
     let id = socket.local_addr()?.port().to_be_bytes();
-    // Recursion desired, one question.
+    // The header asks for recursion and announces one question.
     let mut query = [&id[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
     for label in name.split_terminator('.') {
         let length = u8::try_from(label.len()).ok().filter(|length| (1..64).contains(length));
         query.push(length.ok_or(LookupError::NoName)?);
         query.extend(label.as_bytes());
     }
-    // The root label, type A, class IN.
+    // The question ends with the root label, type A and class IN.
     query.extend([0, 0, 1, 0, 1]);
     let mut response = [0; 512];
     for _ in 0..TRIES {

@@ -1,5 +1,6 @@
-//! The doctor's checks: the release's age, DNS, clock, update server, and the handshake and path MTU of each WireGuard peer.
-//! It contacts only what the node uses anyway, and a request cannot name a target. Each failure comes with its fix.
+//! The doctor's checks: the release's age, DNS, the clock, the update server, and the handshake and path MTU
+//! of each WireGuard peer. They contact only hosts that the node uses anyway, and a request cannot name a
+//! target. Each failure comes with its fix.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -27,15 +28,16 @@ use crate::platform::Visibility;
 use crate::wiring::ARCH;
 
 const DNS_PORT: u16 = 53;
-/// Names that each resolver is asked for.
+/// The maximum number of names that each resolver is asked for.
 const NAMES_MAX: usize = 4;
 const SERVER_LIMIT: Duration = Duration::from_secs(7);
 const WIREGUARD_LIMIT: Duration = Duration::from_secs(1);
-/// WireGuard rejects a session that is older (REJECT_AFTER_TIME), seconds.
+/// The age at which WireGuard rejects a session (`REJECT_AFTER_TIME`), in seconds.
 const SESSION_SECONDS: u64 = 180;
-/// The largest that a node's mesh interface has, bytes. One with less sends larger probes in fragments.
+/// The largest MTU that a node's mesh interface can have, in bytes. An interface with a smaller one fragments
+/// the larger probes.
 const MESH_MTU: u32 = orama_mesh::mtu_over(PATH_BYTES);
-/// Longest detail, characters: part of it is a server's text.
+/// The maximum length of a detail, in characters. It is limited because a server supplies part of the text.
 const DETAIL_CHARS: usize = 400;
 
 /// What is being checked: the check's name and its target.
@@ -75,7 +77,7 @@ pub async fn check(sources: &Sources, node: &Node) -> Vec<Check> {
     [dns, vec![clock, server], peers].concat()
 }
 
-/// Never a failure: the node works as well as it did.
+/// Checks the release's age. An old release is only a warning, since the node still works as before.
 pub(super) fn release(version: &str, source_date: u64, now: u64) -> Check {
     let found = ReleaseAge::new(version, source_date, now);
     let (subject, detail) = (Subject("release", ""), found.to_string());
@@ -90,7 +92,7 @@ fn resolvers(sources: &Sources) -> Vec<SocketAddr> {
     addresses.filter(|address| !address.is_loopback()).map(|address| (address, DNS_PORT).into()).collect()
 }
 
-/// The names that the agent itself depends on.
+/// Returns the host names that the agent itself must resolve.
 fn names(time_servers: &[String], update_url: Option<&str>) -> Vec<String> {
     let url = update_url.and_then(|url| url.parse::<awc::http::Uri>().ok());
     let hosts = url.iter().filter_map(|url| url.host()).chain(time_servers.iter().map(String::as_str));
@@ -128,14 +130,14 @@ async fn dns(resolvers: &[SocketAddr], names: &[String]) -> Vec<Check> {
         subject.is(result, &format!("cannot resolve {name}: {error}"), fix)
     };
     let mut checks = join_all(resolvers.iter().map(ask)).await;
-    // Lookups still succeed, after a delay.
+    // With one working resolver, lookups still succeed after a delay, so the others are only warnings.
     if checks.iter().any(|check| check.result == CheckResult::Ok) {
         checks.iter_mut().filter(|check| check.result == Failed).for_each(|check| check.result = Warning);
     }
     checks
 }
 
-/// Judges the last poll. Another query could make a server rate-limit the node.
+/// Checks the result of the last poll. It sends no new query, which could make a server rate-limit the node.
 fn clock(line: &str) -> Check {
     match line.starts_with(NOT_SYNCHRONIZED) {
         true => Subject("clock", "").is(Failed, line, clock::fix(line)),
@@ -191,7 +193,7 @@ async fn peers(node: &Node) -> Vec<Check> {
         Some(own) => echo::largest(own.wg_ip, &addresses).await,
         None => Err(io::Error::other("the node has no mesh address")),
     };
-    // Read again: the echo requests made WireGuard renew idle sessions.
+    // Read the status again, since the echo requests made WireGuard renew idle sessions.
     match wireguard(node).await {
         Ok(after) => after.peers.iter().flat_map(|peer| judge(peer, &facts.members, &echoed)).collect(),
         Err(why) => unreadable(why),
@@ -211,7 +213,7 @@ fn mesh_address(peer: &WireguardPeerStatus) -> Option<Ipv4Addr> {
     networks.filter(|network| network.prefix_len() == 32).map(|network| network.addr()).next()
 }
 
-/// The handshake, and the MTU if there is a session.
+/// Returns the check of a peer's handshake and, if there is a session, of its MTU.
 fn judge(
     peer: &WireguardPeerStatus,
     members: &[Member],
@@ -225,7 +227,8 @@ fn judge(
     let age = peer.last_handshake_seconds;
     let detail = age.map_or("no handshake yet".into(), |seconds| format!("last handshake {seconds} s ago"));
     if age.is_none_or(|seconds| seconds > SESSION_SECONDS) {
-        // An operator's machine is a peer too, and is usually offline. A locked node may not know the members.
+        // A non-member is only a warning, since it may be an operator's machine, which is usually offline. A
+        // locked node may not know the members, so there every peer counts as one.
         let result = if member.is_some() || members.is_empty() { Failed } else { Warning };
         return vec![match &peer.endpoint {
             Some(endpoint) => handshake.is(

@@ -70,7 +70,7 @@ fn a_peer_is_judged_by_its_session_and_the_largest_echo() {
         ("10.0.0.3", true, Some(5), 0, &[OK, Failed]),
         ("10.0.0.3", true, Some(181), 0, &[Failed]),
         ("10.0.0.3", false, None, 0, &[Failed]),
-        // An operator's machine.
+        // The remaining cases are an operator's machine.
         ("10.0.0.254", false, None, 0, &[Skipped]),
         ("10.0.0.254", true, Some(9000), 0, &[Warning]),
         ("10.0.0.254", true, Some(5), 0, &[OK, Skipped]),

@@ -1,5 +1,5 @@
-//! The kernel's ring buffer, read from `/dev/kmsg` without consuming it. File names are removed from the messages that
-//! can carry a service's.
+//! Reads the kernel's ring buffer from `/dev/kmsg` without consuming it. File names are removed from messages
+//! that could reveal the names of a service's files.
 
 use std::collections::VecDeque;
 use std::fs::OpenOptions;
@@ -12,9 +12,11 @@ use crate::wiring::VOLUME_ROOT;
 
 /// A read fails unless the whole record fits; the kernel's largest is 8 KiB.
 const RECORD_BYTES: usize = 8192;
-/// Ends the read even if the kernel logs faster than it is read.
+/// The maximum number of records to read, so that the read ends even if the kernel logs faster than this
+/// reads.
 const RECORDS_MAX: usize = 100_000;
-/// Longest message, bytes. [`ENTRIES_MAX`] of them fit a response even if every byte needs escaping.
+/// The maximum length of a message, in bytes. [`ENTRIES_MAX`] messages fit in a response even if every byte
+/// needs escaping.
 const TEXT_LIMIT_BYTES: usize = 400;
 const LEVELS: [&str; 8] = ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
 
@@ -49,7 +51,8 @@ fn last_messages(
     Ok(last.into())
 }
 
-/// `priority,sequence,microseconds,flags;text`, then lines of metadata (Documentation/ABI/testing/dev-kmsg).
+/// Parses a record of the form `priority,sequence,microseconds,flags;text`, and ignores the lines of metadata
+/// after it (Documentation/ABI/testing/dev-kmsg).
 fn parse(record: &str) -> Option<(u64, KernelMessage)> {
     let (head, text) = record.lines().next()?.split_once(';')?;
     let mut numbers = head.split(',').map(|number| number.parse::<u64>().ok());
@@ -58,14 +61,15 @@ fn parse(record: &str) -> Option<(u64, KernelMessage)> {
     Some((sequence, KernelMessage { uptime_micros, level, text: shown(text) }))
 }
 
-/// Cuts the message where a file name or command line may start. Such a name can contain anything, so no end is looked for.
+/// Cuts the message where a file name or command line may start. The whole rest is dropped, because a name
+/// can contain anything and so its end cannot be found.
 fn shown(text: &str) -> String {
     let marks: &[&str] = if text.starts_with("audit") {
         &[" path=", " name=", " cwd=", " proctitle=", " a0="]
     } else if ["EXT4-fs error", "EXT4-fs warning"].iter().any(|start| text.starts_with(start)) {
         &[" path ", " name ", " '", " \"", " `"]
     } else {
-        // Writeback and page cache errors, dumps of a page, and core dumps.
+        // These marks occur in writeback and page cache errors, page dumps, and core dumps.
         &[" File: ", "dentry name", " file:"]
     };
     let name_at = marks.iter().chain(&[VOLUME_ROOT]).filter_map(|mark| text.find(mark)).min();

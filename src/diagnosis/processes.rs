@@ -1,4 +1,5 @@
-//! The node's processes, without kernel threads. Reads only `stat` and `status`: arguments and environments hold secrets.
+//! Lists the node's processes, without kernel threads. It reads only `stat` and `status`, because arguments
+//! and environments may hold secrets.
 
 use std::cmp::Reverse;
 use std::path::Path;
@@ -14,7 +15,7 @@ use crate::facts::is_kernel_thread;
 /// The unit of CPU times in `/proc`, the same on every architecture that OramaOS runs on (USER_HZ is 100).
 const TICK_MILLIS: u64 = 10;
 
-/// Largest resident set first.
+/// Returns the processes, with the largest resident set first.
 pub fn list(proc_root: &Path, sources: &Sources) -> io::Result<Vec<Process>> {
     let page_bytes = sysconf(SysconfVar::PAGE_SIZE)?.unwrap_or(4096) as u64;
     // A process that exits meanwhile is left out.

@@ -1,5 +1,6 @@
-//! The node's TCP and UDP sockets, from `/proc/net`. Who uses a service is the service's data, so addresses outside the
-//! mesh are not shown; connections that differ only in such an address or in an ephemeral port are counted together.
+//! Lists the node's TCP and UDP sockets from `/proc/net`. Addresses outside the mesh are hidden, because a
+//! service's clients are private data. Connections that differ only in such an address or in an ephemeral
+//! port are counted together.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -12,10 +13,10 @@ use orama_protocol::diagnosis::Socket;
 
 use super::Sources;
 
-/// Most sockets that are read from one table.
+/// The maximum number of sockets that are read from one table.
 const SOCKETS_MAX: usize = 50_000;
 const TABLES: [(&str, &str); 4] = [("tcp", "tcp"), ("tcp6", "tcp"), ("udp", "udp"), ("udp6", "udp")];
-/// From 1, as in include/net/tcp_states.h.
+/// The TCP states, numbered from 1 as in `include/net/tcp_states.h`.
 const STATES: [&str; 11] = [
     "established",
     "syn-sent",
@@ -35,17 +36,17 @@ struct Row {
     state: &'static str,
     local: SocketAddr,
     remote: SocketAddr,
-    /// None for a socket that only the kernel holds.
+    /// The socket's owner, or `None` if only the kernel holds it.
     uid: Option<u32>,
 }
 
-/// Listening sockets first.
+/// Returns the grouped sockets, with the listening ones first.
 pub fn list(tables: &Path, sources: &Sources, notes: &mut Vec<String>) -> io::Result<Vec<Socket>> {
     let mut rows = Vec::new();
     for (table, protocol) in TABLES {
         let mut lines = match File::open(tables.join(table)) {
             Ok(file) => BufReader::new(file).lines().skip(1),
-            // A kernel without IPv6.
+            // A kernel without IPv6 has no `tcp6` or `udp6` table.
             Err(error) if error.kind() == io::ErrorKind::NotFound && table != protocol => continue,
             Err(error) => return Err(error),
         };

@@ -15,7 +15,7 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 const TASKS_MAX: usize = 64;
 const ANSWER_LIMIT_BYTES: usize = 64 << 10;
 
-/// Each program with its tasks, or why they are unknown.
+/// Returns each program with its tasks, or with the reason why they could not be listed.
 pub async fn gather(sources: &Sources, node: &Node) -> Vec<(&'static str, Result<Vec<TaskStatus>, String>)> {
     let facts = &node.registry.facts;
     let mut all =

@@ -1,4 +1,5 @@
-//! Waits for the ACPI power button, which Linux reports as a key of an input device. What follows is not decided here.
+//! Waits for the ACPI power button, which Linux reports as a key of an input device. The caller decides what
+//! happens then.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
@@ -10,12 +11,15 @@ use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
 pub const DEVICES: &str = "/dev/input";
-/// `struct input_event` of linux/input.h on x86-64: the time, then type, code and value.
+/// The size of `struct input_event` of `linux/input.h` on x86-64. It holds the time, then type, code and
+/// value.
 const EVENT_BYTES: usize = 24;
-/// EV_KEY, KEY_POWER (116) and 1 for "down", of linux/input-event-codes.h.
+/// The last bytes of a power key press: `EV_KEY`, `KEY_POWER` (116) and 1 for "down"
+/// (`linux/input-event-codes.h`).
 const POWER_DOWN: [u8; 8] = [1, 0, 116, 0, 1, 0, 0, 0];
 
-/// Returns when the button is pressed on any event device that the folder has now: a machine may have two.
+/// Returns when the button is pressed on any event device that is in `folder` now. A machine may have two
+/// power buttons.
 pub async fn pressed(folder: &Path) -> io::Result<()> {
     let mut devices = Vec::new();
     for entry in std::fs::read_dir(folder)? {
@@ -36,7 +40,7 @@ async fn pressed_on(device: File) -> io::Result<()> {
     let device = unsafe { AsyncFd::register_with_interest(device, Interest::READABLE) }?;
     let mut event = [0; EVENT_BYTES];
     while !event.ends_with(&POWER_DOWN) {
-        // The kernel gives whole events only.
+        // The kernel returns only whole events, so a read never stops in the middle of one.
         device.async_io(Interest::READABLE, |mut device| device.read_exact(&mut event)).await?;
     }
     Ok(())
@@ -60,13 +64,15 @@ mod tests {
             let event = [&[7; 16][..], &kind.to_le_bytes(), &code.to_le_bytes(), &value.to_le_bytes()];
             pipe.write_all(&event.concat()).unwrap();
         }
-        // The reader opens it first, and meets its end after the last event.
+        // `biased` lets the reader open the pipe before the writer closes it, so it gets EOF after the last
+        // event.
         tokio::join!(biased; pressed(folder.path()), async move { drop(pipe) }).0
     }
 
     #[tokio::test]
     async fn only_pressing_the_power_key_counts() {
-        // Its release, the sleep key, and the code of the power key in another kind of event.
+        // These are the power key's release, the sleep key, the power key's code in another type of event,
+        // and a sync event.
         let others = [(1, 116, 0), (1, 142, 1), (4, 116, 1), (0, 0, 0)];
         assert_eq!(after(&others).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
         after(&[&others[..], &[(1, 116, 1)]].concat()).await.unwrap();

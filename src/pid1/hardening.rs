@@ -1,11 +1,11 @@
-//! Kernel settings that close what a node never needs. Applied after the initramfs has loaded every module.
-//! A setting that this kernel does not have is reported, not fatal.
+//! Kernel settings that disable or limit what a node never needs. They are applied after the initramfs has
+//! loaded every module. A setting that cannot be applied is reported, but is not fatal.
 
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
-/// Path below /proc/sys, value, and why.
+/// Each setting's path below `/proc/sys`, its value, and the reason for it.
 const SETTINGS: [(&str, &str, &str); 30] = [
     ("kernel/modules_disabled", "1", "every module was loaded by the initramfs; nothing may add code later"),
     ("kernel/kexec_load_disabled", "1", "a new kernel comes through a verified boot only"),
@@ -47,7 +47,7 @@ const SETTINGS: [(&str, &str, &str); 30] = [
     ("net/ipv4/tcp_syncookies", "1", "port 9999 is open to the world while the node enrolls"),
 ];
 
-/// These switch off what a kernel may be built without.
+/// Settings for features that a kernel may be built without. Their absence is not reported.
 const MAY_LACK: [&str; 7] = [
     "net/core/bpf_jit_harden",
     "kernel/modules_disabled",
@@ -61,7 +61,7 @@ const MAY_LACK: [&str; 7] = [
 /// Applies every setting below `root` (normally `/proc/sys`) and returns what could not be set.
 pub fn apply(root: &Path) -> Vec<String> {
     let mut missed = Vec::new();
-    // `all` does not overrule an interface's own setting.
+    // Redirects are disabled on each interface, because `all` does not override an interface's own setting.
     let interfaces = fs::read_dir(root.join("net/ipv4/conf")).into_iter().flatten().flatten();
     let redirects: Vec<_> = interfaces
         .map(|entry| format!("net/ipv4/conf/{}/accept_redirects", entry.file_name().display()))

@@ -1,19 +1,22 @@
-//! How the C library's allocator gives memory back. The agent needs megabytes for moments (a header, the answer of a
-//! program) and then nothing for months; what the allocator keeps for itself, every node lacks. What it gets back it
-//! overwrites: libraries such as the HTTP server wipe no buffer, and a volume key may have come through one.
+//! Tunes the C library's allocator to return memory to the kernel and to overwrite freed blocks. The agent
+//! needs megabytes only briefly (for a header or a program's output), and memory that the allocator keeps is
+//! lost to the services. Overwriting matters because libraries such as the HTTP server do not wipe their
+//! buffers, and a volume key may have passed through one.
 
-/// Above this many bytes a block is mapped for itself, and unmapped when it is freed. Set once, it stays: by itself
-/// the allocator raises it to the largest block that was ever freed, and keeps all smaller ones.
+/// The size above which a block gets its own mapping, which is unmapped when the block is freed. Setting it
+/// also fixes it: by default the allocator raises it to the largest block ever freed, and keeps smaller ones.
 const MAP_ABOVE_BYTES: libc::c_int = 128 << 10;
-/// Free bytes at the end of a heap above which they go back to the kernel.
+/// The amount of free space at the end of a heap above which it is returned to the kernel.
 const KEEP_BYTES: libc::c_int = 128 << 10;
-/// A heap of its own for each of a dozen threads that do little would be a dozen heaps with holes.
+/// The number of arenas. With one for each of a dozen mostly idle threads, there would be a dozen fragmented
+/// heaps.
 const HEAPS: libc::c_int = 1;
-/// What freed blocks are overwritten with. Blocks of up to 1032 bytes that wait for the same thread are not: secrets of
-/// that size live in types that wipe themselves.
+/// The byte that overwrites freed blocks. Blocks of up to 1032 bytes in a thread's cache are not overwritten,
+/// so secrets of that size live in types that wipe themselves.
 const FREED: libc::c_int = 0xff;
 
-/// To be called before there are threads. Says what was not taken; nothing breaks without.
+/// Applies the allocator options, and must be called before any thread starts. Returns a warning for each
+/// option that was rejected, which is not fatal.
 pub fn keep_little() -> Vec<String> {
     let settings = [
         ("M_ARENA_MAX", libc::M_ARENA_MAX, HEAPS),
@@ -22,7 +25,8 @@ pub fn keep_little() -> Vec<String> {
         ("M_PERTURB", libc::M_PERTURB, FREED),
     ];
     let refused = settings.into_iter().filter(|(_, parameter, value)| {
-        // SAFETY: takes two integers, touches nothing but the allocator's own settings, and locks them.
+        // SAFETY: `mallopt` takes two integers, and changes only the allocator's own settings, under their
+        // lock.
         unsafe { libc::mallopt(*parameter, *value) != 1 }
     });
     refused.map(|(name, ..)| format!("cannot set the allocator option {name}")).collect()
@@ -47,7 +51,8 @@ mod tests {
             memory.read_exact_at(&mut bytes, address).unwrap();
             bytes.iter().filter(|byte| **byte == 0x5a).count()
         };
-        // Neighbours keep the block from melting into the free rest of the heap, which may go back to the kernel.
+        // The neighbours keep the freed block from merging with the top of the heap, which may be returned to
+        // the kernel.
         let (_before, block, _after) = (vec![1u8; 8192], vec![0x5a_u8; 8192], vec![1u8; 8192]);
         let address = block.as_ptr() as u64 + 1024;
         assert_eq!(left(address), 4096);

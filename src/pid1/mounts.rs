@@ -10,7 +10,8 @@ use nix::mount::{MsFlags, mount};
 
 const QUIET: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 
-/// Type, target, flags and options, in mount order. Sizes bound what a runaway writer can take from memory.
+/// The type, target, flags and options of each mount, in order. The sizes limit how much memory a runaway
+/// writer can take.
 const EARLY_MOUNTS: [(&str, &str, MsFlags, &str); 8] = [
     ("proc", "/proc", QUIET, ""),
     ("sysfs", "/sys", QUIET, ""),
@@ -21,10 +22,10 @@ const EARLY_MOUNTS: [(&str, &str, MsFlags, &str); 8] = [
     ("efivarfs", "/sys/firmware/efi/efivars", QUIET, ""),
     ("pstore", super::panic::FOLDER, QUIET, ""),
 ];
-/// A machine without UEFI may lack them.
+/// The file systems that a machine without UEFI may lack.
 const OPTIONAL: [&str; 2] = ["efivarfs", "pstore"];
 
-/// Controllers that services are limited by. The agent stays in the root group, which has no limits.
+/// The cgroup controllers that limit services. The agent stays in the root group, which has no limits.
 const CONTROLLERS: [&str; 4] = ["memory", "pids", "cpu", "io"];
 
 #[derive(Debug, thiserror::Error)]

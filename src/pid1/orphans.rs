@@ -1,7 +1,6 @@
-//! Collects children that nobody waits for: processes whose parent died and that the kernel gave to PID 1.
-//! Children that the agent started itself are left to their owners, which collect them by pidfd within
-//! milliseconds; `waitpid(-1)` would steal their exit codes. A child counts as an orphan once it has been a
-//! zombie in two scans in a row.
+//! Reaps orphans, the processes whose parent died and that the kernel reparented to PID 1. Children that the
+//! agent started are left to their owners, which reap them by pidfd within milliseconds; `waitpid(-1)` would
+//! steal their exit codes. A child counts as an orphan once it has been a zombie in two scans in a row.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,7 +10,7 @@ use std::time::Duration;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
-/// Time between two scans. An owner has this long to collect its own child.
+/// The time between two scans. The code that started a child has this long to reap it.
 pub const SCAN_EVERY: Duration = Duration::from_secs(2);
 
 /// A zombie, told apart from a later process with the same number by its start time.
@@ -29,7 +28,7 @@ pub struct Orphans {
 }
 
 impl Orphans {
-    /// The zombies that were there in the last scan too: nobody wants them.
+    /// Returns the zombies that the previous scan also found, which nothing is going to reap.
     pub fn scan(&mut self, now: BTreeSet<Zombie>) -> Vec<Zombie> {
         let orphans = now.intersection(&self.seen).copied().collect();
         self.seen = now;
@@ -37,7 +36,7 @@ impl Orphans {
     }
 }
 
-/// For as long as PID 1 lives.
+/// Reaps orphans for as long as PID 1 lives.
 pub async fn keep_collecting() {
     let mut known = Orphans::default();
     loop {
@@ -46,7 +45,7 @@ pub async fn keep_collecting() {
     }
 }
 
-/// Scans and collects once. Returns how many orphans were collected.
+/// Scans once, and returns how many orphans were reaped.
 pub fn collect(orphans: &mut Orphans, proc_root: &Path, parent: i32) -> usize {
     let unwanted = orphans.scan(zombies_of(proc_root, parent));
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG;
@@ -63,7 +62,8 @@ fn zombies_of(proc_root: &Path, parent: i32) -> BTreeSet<Zombie> {
         .collect()
 }
 
-/// Reads one /proc/PID/stat line. The command name may hold spaces and brackets, so fields count from the last `)`.
+/// Parses one line of `/proc/PID/stat`, and returns the process if it is a zombie child of `parent`. Fields
+/// are counted from the last `)`, since the command name may hold spaces and brackets.
 fn zombie_in(stat: &str, parent: i32) -> Option<Zombie> {
     let pid = stat.split(' ').next()?.parse().ok()?;
     let mut fields = stat.get(stat.rfind(')')? + 2..)?.split(' ');
@@ -107,7 +107,7 @@ mod tests {
         while zombies_of(Path::new("/proc"), me).is_empty() {
             std::thread::sleep(Duration::from_millis(5));
         }
-        // The first scan only notes it, so its owner still gets the exit code.
+        // The first scan only records the zombie, so its owner still gets the exit code.
         assert_eq!(collect(&mut orphans, Path::new("/proc"), me), 0);
         assert!(owned.wait().unwrap().success());
 

@@ -1,5 +1,5 @@
-//! What the kernel said when it panicked last, as it left it in the firmware's variables (efi-pstore). Taken once: they are
-//! few, and what nobody removes fills them.
+//! Reads the kernel's messages from its last panic out of the firmware's variables (efi-pstore). They are
+//! deleted once read, because that storage is small and would otherwise fill up.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -7,12 +7,13 @@ use std::path::Path;
 
 pub const FOLDER: &str = "/sys/fs/pstore";
 
-/// The kernel leaves 10 KiB, in parts of one.
+/// The most that is read from one part. The kernel writes 10 KiB in all, in parts of 1 KiB.
 const PART_LIMIT_BYTES: u64 = 64 << 10;
-/// The end of it tells why.
+/// The number of lines to keep from the end of the log, which is where the cause is.
 const LINES: usize = 60;
 
-/// The last lines, oldest first; none when no boot before this one panicked.
+/// Returns the last lines of the stored panics, oldest first, and deletes them. It is empty if there was no
+/// panic.
 pub fn take(folder: &Path) -> Vec<String> {
     let mut parts = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
@@ -27,7 +28,8 @@ pub fn take(folder: &Path) -> Vec<String> {
         }
     }
     parts.sort();
-    // The end of the text was written first, as part 1.
+    // The kernel writes the end of a log first, as part 1, so the parts of each panic are put in reverse
+    // order.
     let (mut texts, mut panic) = (Vec::new(), 0);
     for (number, text) in &parts {
         if number / 1000 % 100 == 1 {
@@ -35,13 +37,14 @@ pub fn take(folder: &Path) -> Vec<String> {
         }
         texts.insert(panic, text);
     }
-    // Each begins with a line like `Panic#1 Part2`.
+    // Each part begins with a heading such as `Panic#1 Part2`, which is skipped.
     let lines = texts.iter().flat_map(|text| text.lines().skip(1));
     let lines: Vec<String> = lines.filter(|line| !line.is_empty()).map(str::to_owned).collect();
     lines[lines.len().saturating_sub(LINES)..].to_vec()
 }
 
-/// The N of `dmesg-efi_pstore-N`: (time · 100 + part) · 1000 + count. Each part has a time of its own.
+/// Returns the N of `dmesg-efi_pstore-N`, which is (time · 100 + part) · 1000 + count. The parts of one panic
+/// can have different times.
 fn number(name: &str) -> Option<u64> {
     name.strip_prefix("dmesg-efi_pstore-")?.parse().ok()
 }

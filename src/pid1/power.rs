@@ -1,8 +1,8 @@
-//! The last act: sync and reboot or power off. Everything that can be stopped was stopped before.
+//! Syncs the disks, and reboots or powers off. The caller has already stopped everything that it can.
 
 use nix::sys::reboot::{RebootMode, reboot, set_cad_enabled};
 
-/// How a node ends.
+/// Whether the machine reboots or powers off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     Reboot,
@@ -14,7 +14,7 @@ pub fn take_ctrl_alt_del() -> Result<(), nix::errno::Errno> {
     set_cad_enabled(false)
 }
 
-/// Syncs and ends the machine. Returns only when the kernel refuses, with its reason.
+/// Syncs the disks, and reboots or powers off. It returns only if the kernel refuses, with the error.
 pub fn end(how: End) -> nix::errno::Errno {
     nix::unistd::sync();
     let mode = match how {

@@ -1,4 +1,4 @@
-//! The kernel's wall clock: stepped, or slewed. When and by how much is decided in `clock`.
+//! Steps or slews the kernel's wall clock. The `clock` module decides when and by how much.
 
 use nix::errno::Errno;
 use nix::sys::time::{TimeSpec, TimeValLike as _};
@@ -9,12 +9,14 @@ pub fn step(seconds: f64) -> nix::Result<()> {
     clock.set_time(clock.now()? + TimeSpec::microseconds((seconds * 1e6) as i64))
 }
 
-/// By half a millisecond each second, in place of what is left of an earlier call.
+/// Slews the clock by `seconds`, at half a millisecond per second. It replaces what remains of an earlier
+/// slew.
 pub fn slew(seconds: f64) -> nix::Result<()> {
     adjust(libc::ADJ_OFFSET_SINGLESHOT, (seconds * 1e6) as i64)
 }
 
-/// The kernel then copies its time to the hardware clock, so that a boot without a time server begins right.
+/// Marks the clock as synchronized. The kernel then copies it to the hardware clock, so that a boot without a
+/// time server starts with the right time.
 pub fn mark_synchronized() -> nix::Result<()> {
     adjust(libc::ADJ_STATUS | libc::ADJ_MAXERROR, 0)
 }

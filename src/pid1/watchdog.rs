@@ -1,5 +1,6 @@
-//! Feeds the watchdogs from the agent's main loop: a loop that hangs reboots the node, and boot
-//! counting does the rest. Never stopped on purpose, so it also covers a reboot that hangs.
+//! Feeds the watchdogs from the agent's main loop. If that loop hangs, the node resets, and boot counting
+//! rolls back a release that is on trial. The watchdogs are never disarmed, so they also cover a reboot that
+//! hangs.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -7,28 +8,30 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
-/// Time without food after which the kernel resets the machine, seconds.
+/// The time without a feed after which a watchdog resets the machine, in seconds.
 const TIMEOUT_SECONDS: libc::c_int = 60;
-/// Time between two feedings: a third of the 30 s that hardware may insist on.
+/// The time between two feeds. It is a third of the 30 s timeout that some hardware does not let us change.
 pub const FEED_EVERY: Duration = Duration::from_secs(10);
-/// MAX_DOGS of the kernel.
+/// The kernel's limit on the number of watchdogs (`MAX_DOGS`).
 const WATCHDOGS_MAX: u32 = 32;
 
 nix::ioctl_readwrite!(
-    /// WDIOC_SETTIMEOUT of linux/watchdog.h: takes seconds, gives what the driver chose.
+    /// `WDIOC_SETTIMEOUT` of `linux/watchdog.h`. It takes seconds, and writes back what the driver chose.
     set_timeout,
     b'W',
     6,
     libc::c_int
 );
 
-/// The machine's watchdogs, armed. The software one is usually the first; only one in hardware resets a frozen kernel.
+/// The machine's armed watchdogs. All are used, because the first is usually the software watchdog, and only
+/// a hardware one can reset a frozen kernel.
 pub struct Watchdog {
     devices: Vec<File>,
 }
 
 impl Watchdog {
-    /// Opens and arms `/dev/watchdog`, which is `/dev/watchdog0`, and `/dev/watchdog1` and so on where they exist.
+    /// Opens and arms `/dev/watchdog` (an alias of `/dev/watchdog0`), and then `/dev/watchdog1` and so on if
+    /// they exist.
     pub fn arm(path: &Path) -> io::Result<Self> {
         let open = |path: &Path| OpenOptions::new().write(true).open(path);
         let mut devices = vec![open(path)?];
@@ -42,17 +45,17 @@ impl Watchdog {
         }
         for device in &devices {
             let mut seconds = TIMEOUT_SECONDS;
-            // SAFETY: the descriptor is open for the length of the call, and the kernel reads and writes exactly
-            // one c_int at `seconds`, which lives on this frame.
+            // SAFETY: the descriptor is open for the length of the call, and the kernel reads and writes
+            // exactly one c_int at `seconds`, which lives on this frame.
             if let Err(error) = unsafe { set_timeout(device.as_raw_fd(), &mut seconds) } {
-                // Opening has started it, so it must be fed all the same.
+                // Opening the device has armed it, so it must still be fed.
                 tracing::warn!("a watchdog keeps its own timeout: {error}");
             }
         }
         Ok(Self { devices })
     }
 
-    /// Puts the reset off by another [`TIMEOUT_SECONDS`]. One device that fails does not starve the others.
+    /// Postpones the reset by another [`TIMEOUT_SECONDS`]. If one device fails, the others are still fed.
     pub fn feed(&mut self) -> io::Result<()> {
         let fed: Vec<_> = self.devices.iter_mut().map(|device| device.write_all(b"\0")).collect();
         fed.into_iter().collect()

@@ -1,4 +1,5 @@
-//! The platform of a real node: the boot disk, dm-crypt, the kernel's WireGuard, the sandbox, the clock and the watchdog.
+//! The platform of a real node: the boot disk, dm-crypt, the kernel's WireGuard, the sandbox, the clock and
+//! the watchdog.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,9 +33,9 @@ use crate::wiring::VOLUME_ROOT;
 
 /// Number of the data partition: the last of the image's four.
 const DATA_PARTITION: u32 = 4;
-/// Only a TPM 2.0 has it.
+/// The TPM's resource manager device, which exists only for a TPM 2.0.
 const TPM: &str = "/dev/tpmrm0";
-/// A name that the kernel makes for each boot.
+/// The random id that the kernel generates for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 pub struct Hardware {
@@ -67,7 +68,7 @@ impl Platform for Hardware {
         crate::seed::block_devices()
     }
 
-    /// The packet filter before any interface, and the clock before WireGuard.
+    /// Starts the packet filter before any interface is up, and has the clock set before WireGuard starts.
     fn network(
         &self,
         config: &Config,
@@ -117,7 +118,7 @@ impl Platform for Hardware {
     }
 }
 
-/// The duties of PID 1: watchdog, orphans, the power button and Ctrl-Alt-Del.
+/// Starts the tasks of PID 1: the watchdog, reaping orphans, the power button and Ctrl-Alt-Del.
 fn attend(registry: &Registry, watchdog: &'static Path, buttons: &'static Path) {
     let (tasks, all) = (registry.facts.tasks(), registry.clone());
     tasks.until_done("watchdog", async move || {
@@ -161,7 +162,8 @@ async fn attend_power_button(registry: Registry, devices: &Path) {
     if let Err(error) = button::pressed(devices).await {
         return tracing::info!("cannot watch the power button: {error}");
     }
-    // A node that still waits for its owner has no actors, and nothing to close.
+    // A node that is still waiting to be claimed has no actors and nothing to close, so it powers off
+    // directly.
     if registry.facts.node().phase == Phase::Starting && registry.boot.ask(GetStatus).await.is_err() {
         tracing::error!("cannot power off: {}", power::end(End::PowerOff));
     }

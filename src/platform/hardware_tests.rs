@@ -1,5 +1,5 @@
-//! The loops of a real machine, on a file as the watchdog, a pipe as the power button and a network that never comes up.
-//! Never write a key press to that pipe: it would power off the host.
+//! Tests the loops of a real machine, with a file as the watchdog, a pipe as the power button, and a network
+//! that never comes up. Never write a key press to that pipe: it would power off the host.
 
 use std::fs::{self, File};
 

@@ -1,4 +1,4 @@
-//! Starts the actors that are the same whatever machine is under them.
+//! Starts the actors that are the same on every platform.
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -31,20 +31,21 @@ use zeroize::Zeroizing;
 use crate::agent_log::{AgentLog, kept};
 use crate::timings::Timings;
 
-/// Where the guardian of this node asks for what it keeps; its profile names the same.
+/// The socket through which this node's guardian reads and writes its shares. Its profile must name the same
+/// one.
 const GUARDIAN_SOCKET: &str = "guardian/agent.sock";
 
-/// What they are made of.
+/// The dependencies from which the actors are built.
 #[derive(Clone)]
 pub struct Actors {
     pub registry: Registry,
     pub volume: Arc<dyn DataVolume>,
-    /// The one writer of its header while it is open.
+    /// The only writer of the volume's header while the volume is open.
     pub record: Record,
     pub mesh: Arc<dyn Mesh>,
     pub console: Arc<dyn Console>,
     pub power: Arc<dyn Power>,
-    /// For sockets, and the logs of what runs before the volume is open.
+    /// The folder for sockets, and for the logs that are written before the volume is open.
     pub run: PathBuf,
 }
 
@@ -70,7 +71,8 @@ impl Actors {
         }
     }
 
-    /// Reboots after a part of the agent has kept failing. If that part is the boot actor, this does its work.
+    /// Reboots after a part of the agent has kept failing. If the boot actor cannot do it, this function
+    /// stops the services and closes the volume itself.
     pub(super) async fn reboot(&self, why: &str) {
         if let Ok(Ok(())) = self.registry.boot.ask(ShutDown { exit: Exit::Reboot, why: why.into() }).await {
             return;
@@ -87,7 +89,8 @@ impl Actors {
         })
     }
 
-    /// Services that have a policy get an actor each; refused ones stay visible with their reason.
+    /// Starts one actor for each service with a valid profile. Rejected ones appear in the status with the
+    /// reason.
     pub fn start_services(
         &self,
         launcher: Arc<dyn Launcher>,
@@ -128,7 +131,7 @@ impl Actors {
         Ok(common)
     }
 
-    /// What this node's guardian keeps, and the socket at which this user asks for it.
+    /// Starts the store of this node's guardian, and serves it on a socket that only `uid` may use.
     pub fn serve_guardian(&self, uid: u32) {
         let Self { volume, record, registry, console, .. } = self.clone();
         let held = HeldShares::new(volume, record, registry, console);
@@ -138,7 +141,8 @@ impl Actors {
         self.serve_socket(GUARDIAN_SOCKET, uid, limit, async move |line| held.answer_line(line).await);
     }
 
-    /// `path` is below `run`, and names the task. The socket exists when this returns, and is bound again after a failure.
+    /// Serves a Unix socket for `uid`. `path` is relative to `run`, and is also the task's name. The socket
+    /// exists when this returns, and is bound again after a failure.
     pub(super) fn serve_socket(
         &self,
         path: &str,
@@ -156,7 +160,7 @@ impl Actors {
         });
     }
 
-    /// Those that do the work of enrollment, mesh and volume.
+    /// Starts the WireGuard, unlock, custody and enroll actors.
     pub fn start_workers(&self, enroll: EnrollSettings, network: Ipv4Net, guardian_port: u16) {
         self.start_workers_with(
             enroll,
@@ -179,7 +183,8 @@ impl Actors {
     ) {
         let registry = &self.registry;
         self.start("wg", &registry.wg, |it| WgActor::new(it.mesh, it.console));
-        // Only upstream's gateway enrolls by sealed push, and in its cluster no OramaOS peer is reachable.
+        // Only upstream's gateway enrolls by sealed push. No OramaOS peer is reachable in its cluster, so
+        // only there is it safe to also try upstream's guardian port.
         let is_upstream = enroll.mode == EnrollMode::SealedPush;
         let settings = UnlockSettings { guardian_port, owner: enroll.owner };
         self.start("unlock", &registry.unlock, move |it| {
@@ -206,7 +211,7 @@ impl Actors {
         });
     }
 
-    /// Last, because its first act needs all the others.
+    /// Starts the boot actor. It must be started last, because it sends messages to the others at once.
     pub fn boot(self, log: AgentLog) {
         let (facts, folder) = (self.registry.facts.clone(), self.volume.root().join(AGENT_DIRECTORY));
         let keep = move || kept::keep(log.clone(), facts.clone(), folder.clone());

@@ -1,8 +1,11 @@
-//! What follows when one of the agent's loops keeps failing. It raises an alarm and is still restarted, because a reboot
-//! locks the volume, and a small cluster may then need its owner. Only the API reboots the node, as most actors do:
-//! without it no operator sees the alarm or can send a command.
-//! The actors that follow the owner's statements get the same input on all nodes, which would reboot together and
-//! repeatedly. They reboot only a release on trial, so that it is rolled back.
+//! The agent's background loops, and what happens when one keeps failing. It raises an alarm and is still
+//! restarted, because a reboot locks the volume, and a small cluster may then need its owner. Only a failing
+//! API reboots the node, as most actors do, since without it no operator sees the alarm or can send a
+//! command.
+//!
+//! The actors that follow the owner's statements get the same input on all nodes, so rebooting for them would
+//! take all nodes down together and repeatedly. They reboot only a release on trial, so that it is rolled
+//! back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +82,8 @@ pub fn start_api(actors: &Actors, node: Node, sources: Sources) {
     });
 }
 
-/// Runs a server, and stops it when dropped. A [`Server`] that is only dropped would keep its threads and its port.
+/// Runs a server, and stops it when this future is dropped. Merely dropping a [`Server`] would leave its
+/// threads running and its port bound.
 pub async fn run_server(server: Server) -> std::io::Result<()> {
     struct Stop(actix_web::dev::ServerHandle);
     impl Drop for Stop {

@@ -37,7 +37,7 @@ impl Actors {
         trials::start(settings, MeshPeers(facts.clone()), timings.profile_trial, release, &registry.restarts)
     }
 
-    /// `None` unless the running release is on trial.
+    /// Returns the trial of the running release, or `None` if it is not on trial.
     pub(super) fn release_trial(
         &self,
         system: &System,

@@ -1,4 +1,5 @@
-//! The whole agent in this process, on a machine with a blank disk: its loops, their restarts and their reports.
+//! Runs the whole agent in this process, on a machine with a blank disk, to test how its loops are restarted
+//! and reported.
 
 use std::cell::OnceCell;
 use std::net::SocketAddr;
@@ -36,7 +37,7 @@ struct Machine {
     is_on_trial: bool,
 }
 
-/// A node that is not enrolled uses none of these.
+/// A stub for the mesh and the launcher, which a node that is not enrolled does not use.
 struct Absent;
 
 impl Mesh for Absent {
@@ -183,7 +184,7 @@ impl Machine {
         super::run_on(self, settings, Arc::clone(&self.screen)).await.unwrap()
     }
 
-    /// All tasks, with an API that listens.
+    /// Waits for the boot, makes the API listen, and returns all tasks.
     async fn tasks(&self) -> Vec<Task> {
         until("the boot", || self.registry.get().is_some_and(|it| !it.restarts.tasks().all().is_empty()))
             .await;
@@ -211,7 +212,7 @@ impl Machine {
     async fn panic(&self, task: &Task) {
         let before = task.status().restarts;
         task.inject_panic();
-        // The console's thread wakes only for a line.
+        // Print a line, because the console's thread wakes only for that and would otherwise never panic.
         self.screen.line(task.name());
         until(task.name(), || task.status().restarts > before).await;
     }
@@ -354,7 +355,7 @@ async fn statements_and_settings_are_loaded_before_the_volume_is_ready() {
     let test = async {
         let tasks = machine.tasks().await;
         let Registry { facts, .. } = machine.registry.get().unwrap();
-        // The settings actor is then down for most of a second, and the volume must wait for it.
+        // After five panics the settings actor is down for most of a second, and the volume must wait for it.
         let settings = tasks.iter().find(|task| task.name() == "settings").unwrap();
         for _ in 0..5 {
             machine.panic(settings).await;
