@@ -1,6 +1,6 @@
-//! What a thousand idle services cost the agent: as many ServiceActors, each with a child that does nothing, in one
-//! process; bytes each from the growth of resident memory. Run by `cargo xtask bench actors`. The children are
-//! descriptors without processes: what a process costs is the kernel's and the service's.
+//! Measures the agent's memory per idle service. It starts a thousand service actors in one process, each
+//! with a child that does nothing, and divides the growth of resident memory. The children are only
+//! descriptors, since a real process's memory is not the agent's. `cargo xtask bench actors` runs it.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
@@ -16,11 +16,11 @@ use orama_actors::services::{Roster, ServiceLinks, supervise_services};
 
 type Failure = Box<dyn std::error::Error>;
 
-/// Started before anything is measured: code pages, the allocator's first arenas, threads.
+/// The number of services that start before measuring, to load code pages and create arenas and threads.
 const WARM_UP: usize = 50;
-/// Started at a time: the launch thread takes 64 orders.
+/// The number of services that start at a time. The launch thread's queue holds 64 requests.
 const BATCH: usize = 32;
-/// Nothing here computes for longer.
+/// The time limit for starting the services.
 const LIMIT: Duration = Duration::from_secs(60);
 
 struct Silent;
@@ -29,7 +29,7 @@ impl Console for Silent {
     fn line(&self, _: &str) {}
 }
 
-/// Holds its output open, as a running service does, and a pipe in place of a pidfd.
+/// A fake child that holds its output open, as a running service does, and has a pipe in place of a pidfd.
 struct Idle {
     end: OwnedFd,
     _writer: OwnedFd,
@@ -144,7 +144,7 @@ async fn measure(count: usize) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Until each has a child and runs.
+/// Starts the services in batches, and waits until all are healthy.
 async fn start(registry: &Registry, links: &ServiceLinks) -> Result<(), Failure> {
     let deadline = Instant::now() + LIMIT;
     let names: Vec<&String> = links.keys().collect();
@@ -167,7 +167,7 @@ async fn start(registry: &Registry, links: &ServiceLinks) -> Result<(), Failure>
     Ok(())
 }
 
-/// The second number of statm (proc(5)), in pages of 4 KiB.
+/// Returns the resident memory in bytes. It is the second number of statm (proc(5)), in pages of 4 KiB.
 fn resident_bytes() -> Result<u64, Failure> {
     let statm = std::fs::read_to_string("/proc/self/statm")?;
     let pages: u64 = statm.split(' ').nth(1).ok_or("statm has no second number")?.parse()?;

@@ -1,5 +1,6 @@
-//! A node that gives its release to others, for `cargo xtask bench update`: the real server on loopback, with pieces of
-//! random bytes. Names the pieces, one a line, and serves until its standard input ends.
+//! Serves release pieces of random bytes on loopback with a node's real server, for
+//! `cargo xtask bench update`. It prints one piece's name per line, and serves until its standard input is
+//! closed.
 
 use std::io::Read as _;
 use std::net::Ipv4Addr;

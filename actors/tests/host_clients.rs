@@ -1,5 +1,5 @@
-//! `redis-cli`, the `ipfs` CLI and curl against Olric, kubo and ipfs-cluster under their enforced profiles, in a network
-//! namespace without a route.
+//! Runs `redis-cli`, the `ipfs` CLI and curl against Olric, kubo and ipfs-cluster under their enforced
+//! profiles, in a network namespace without a route.
 
 #[allow(dead_code, reason = "host_heavy_use uses the rest")]
 #[path = "host_heavy_use/http.rs"]
@@ -17,7 +17,7 @@ use std::process::Command;
 
 use service::{ADDRESS, Service, at, built};
 
-/// Of data, from which the quotas are derived.
+/// Returns the amount of test data, from which the `service` module derives the disk quotas.
 fn megabytes() -> u64 {
     10
 }
@@ -25,7 +25,7 @@ fn megabytes() -> u64 {
 #[test]
 fn documented_commands_work_in_the_sandbox() {
     let (ipfs, folder) = (built("ipfs"), tempfile::tempdir().unwrap());
-    // Compiling may need the network.
+    // Build these before isolating the network, which compiling may need.
     drop(["olric", "ipfs-cluster"].map(built));
     orama_testing::isolate_network();
 

@@ -1,6 +1,6 @@
-//! Each shipped service in its sandbox, with the limits of a 2 GiB machine, under much data and 500 clients.
-//! `ORAMA_TEST_MEGABYTES` is the amount of data, 1000 by default. Many hosts have no cgroup controllers, so memory and threads are
-//! measured against the profile's limits instead of being enforced.
+//! Runs each shipped service in its sandbox with the limits of a 2 GiB machine, a large data set and 500
+//! clients. `ORAMA_TEST_MEGABYTES` sets the amount of data, 1000 by default. Many hosts have no cgroup
+//! controllers, so memory and threads are compared with the profile's limits instead of being enforced.
 
 #[path = "host_heavy_use/coredns.rs"]
 mod coredns;
@@ -25,13 +25,14 @@ fn megabytes() -> u64 {
     std::env::var("ORAMA_TEST_MEGABYTES").map_or(1000, |text| text.parse().expect("ORAMA_TEST_MEGABYTES"))
 }
 
-/// One test at a time, as each loads the whole machine.
+/// Returns a lock that makes the tests run one at a time, as each loads the whole machine.
 fn alone() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// All clients at the same moment. Each says whether it was served, and panics unless it otherwise got a proper error.
+/// Runs all clients at the same moment, and returns how many were served. `client` returns whether it was
+/// served, and must panic if it was refused without a proper error.
 fn all_at_once(what: &str, client: impl Fn(usize) -> bool + Sync) -> usize {
     let (start, client) = (&Barrier::new(CLIENTS), &client);
     let served = std::thread::scope(|scope| {

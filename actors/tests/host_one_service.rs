@@ -1,5 +1,6 @@
-//! A service of several nodes is one: the real programs with the arguments, environment and files that their profiles give them, each
-//! node an address of loopback. Sandboxes, and nodes that are machines, are tested elsewhere.
+//! Tests that a service's instances on several nodes act as one service. The real programs run with the
+//! arguments, environment and files from their profiles, and each node is a loopback address. Sandboxes and
+//! virtual machines are tested elsewhere.
 
 #[path = "host_one_service/agent.rs"]
 mod agent;

@@ -1,4 +1,5 @@
-//! Today's rqlited beside the released ones, which are built from git: updates, mixed clusters and rollbacks.
+//! Tests updates, mixed clusters and rollbacks between the current rqlited and released ones, which are built
+//! from git.
 
 #[expect(dead_code, reason = "shared with host_one_service")]
 #[path = "host_one_service/cluster.rs"]
@@ -41,11 +42,11 @@ static NEW: LazyLock<PathBuf> = LazyLock::new(|| {
 static PREVIOUS: LazyLock<PathBuf> = LazyLock::new(|| released(releases::PREVIOUS));
 /// Release 0.3, which has neither sessions nor strict entries.
 static OLD: LazyLock<PathBuf> = LazyLock::new(|| released(releases::V0_3));
-/// Uses its own clock and random numbers.
+/// The oldest release, whose replicas each use their own clock and random numbers.
 static OLDEST: LazyLock<PathBuf> = LazyLock::new(|| released(releases::OLDEST));
 
 fn released(Release(commit): Release) -> PathBuf {
-    // All are built in one folder, so that Go compiles SQLite once.
+    // All releases are built in one folder, so that Go compiles SQLite only once.
     static FOLDER: Mutex<()> = Mutex::new(());
     let (_held, kept) = (FOLDER.lock().unwrap(), Path::new(TEMPORARY).join(format!("rqlited-{commit}")));
     if !kept.exists() {
@@ -62,7 +63,7 @@ fn released(Release(commit): Release) -> PathBuf {
     kept
 }
 
-/// Node 1 is the only voter.
+/// Starts one node for each of these programs. Node 1 is the only voter.
 async fn started(network: u8, programs: &[&Path]) -> Cluster {
     let cluster =
         Cluster::new("rqlite", Path::new(TEMPORARY).join(format!("rqlited-link-{network}")), network);
@@ -81,7 +82,7 @@ async fn start_empty(cluster: &Cluster, programs: &[&Path]) {
     }
 }
 
-/// Kills the node if it runs, so that the next program replays its log.
+/// Starts the node with `program`. If it is running it is killed first, so that `program` replays its log.
 async fn run(cluster: &Cluster, node: u8, program: &Path) {
     if cluster.is_started(node) {
         cluster.cut(node);
@@ -116,7 +117,7 @@ async fn each_example_fails_on_the_released_program_and_its_log_replays_to_the_s
     let cluster = started(160, &[]).await;
     for section in sections() {
         start_empty(&cluster, &[&OLD]).await;
-        // That limit would keep the released program from doing anything more.
+        // Drop the heap limit, which would make every later statement fail on the released program.
         let section = section.replace("hard_heap_limit = 1", "hard_heap_limit");
         assert!(!differences(&cluster, 1, &section).await.is_empty(), "{section}");
         for sql in [r#"["COMMIT"]"#, r#"["PRAGMA foreign_keys = OFF"]"#] {
@@ -182,11 +183,12 @@ async fn both_releases_get_the_same_data_from_generated_requests() {
     }
 }
 
-/// Ends with no transaction open, whichever release leads.
+/// Sends requests generated from these rules, and leaves no transaction open, whichever release leads.
 async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Grammar, rules: &[&'static str]) {
     for rule in rules {
         let requests = grammar.expand(rule);
-        // The released program draws its own rowids, and as a leader can block its queue.
+        // Skip random rowids, which the released program draws by itself, and queued writes, which can block
+        // its queue when it leads.
         let is_usable = |text: &&str| !text.contains("random_rowid (token)") && !text.contains("?queue");
         for request in requests.split(" >> ").filter(is_usable).map(request::Request::parse) {
             if !request.has("query") {
@@ -231,7 +233,7 @@ async fn a_node_that_rolls_back_has_the_same_data() {
     let cluster = started(163, &[]).await;
     for old in [&**OLD, &**PREVIOUS] {
         start_empty(&cluster, &[&NEW, &NEW, &NEW]).await;
-        // It misses the entries, and on release 0.3 gets a snapshot in their place.
+        // Node 3 misses the entries, and on release 0.3 gets a snapshot in their place.
         cluster.cut(3);
         for section in sections() {
             check(&cluster, 1, section).await;
@@ -265,7 +267,7 @@ async fn until_the_release_is_finalized_a_crash_or_an_absent_follower_gives_the_
     cluster.is_finalized.set(false);
     start_empty(&cluster, &[&NEW, &OLD]).await;
     cluster.cut(2);
-    // A new leader has not heard which release the follower runs.
+    // After a restart, the leader does not know which release the absent follower runs.
     run(&cluster, 1, &NEW).await;
     let counters = r#"execute ["CREATE TABLE counted (id); INSERT INTO counted VALUES (1)"] => ok
         execute ["INSERT INTO counted VALUES (last_insert_rowid())"] => ok"#;
@@ -290,7 +292,7 @@ async fn an_endless_write_ends_on_both_releases() {
     common_digest(&cluster, &[1, 2]).await;
 }
 
-/// Reads the leader's log, as the timeout itself takes over a minute.
+/// The test looks for the timeout in the leader's log, since waiting for it would take over a minute.
 #[actix_rt::test]
 async fn a_write_gets_no_default_timeout_that_could_split_a_transaction_or_the_replicas() {
     let cluster = started(180, &[]).await;
@@ -309,7 +311,7 @@ async fn a_write_gets_no_default_timeout_that_could_split_a_transaction_or_the_r
         let found = String::from_utf8_lossy(&log).contains(r#","t":6"#);
         assert_eq!(found, has_timeout, "{}: {write}", follower.display());
     }
-    // A client can replace the default of a script too.
+    // A client can also override the default timeout of a script.
     check(&cluster, 1, "load?db_timeout=1ns INSERT INTO t VALUES (1), (2), (3); => !execute timeout").await;
 }
 

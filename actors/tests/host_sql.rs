@@ -1,4 +1,5 @@
-//! The database does what SQLite does: a short run of the differential test. `host_sql_full` has the long one.
+//! A short run of the differential test, which checks that the database behaves like plain SQLite.
+//! `host_sql_full` has the long run.
 
 #[path = "host_sql/differential.rs"]
 mod differential;

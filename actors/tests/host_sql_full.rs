@@ -1,4 +1,4 @@
-//! The database does what SQLite does: the long run of the differential test, and real clients from PyPI.
+//! The long run of the differential test against plain SQLite, and a test with real clients from PyPI.
 
 #[path = "host_sql/differential.rs"]
 mod differential;
@@ -14,7 +14,8 @@ const CLIENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/host_sql/clien
 
 #[test]
 fn a_hundred_thousand_statements_over_twenty_seeds_show_no_difference() {
-    // Each cluster needs a new thread, for its mount namespace. Two run at a time, as they wait for half of it.
+    // Each cluster needs a new thread for its mount namespace. Two run at a time, since each is idle about
+    // half of the time.
     for pair in 0..10 {
         std::thread::scope(|scope| {
             for (network, seed) in [(201, 2 * pair + 1), (203, 2 * pair + 2)] {

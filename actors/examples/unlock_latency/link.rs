@@ -1,6 +1,6 @@
-//! A network of its own between two threads, with a delay: a TUN device in a namespace on each side, and threads that
-//! carry every packet across after half a round trip. The kernels' TCP on both sides is the real one, so connections,
-//! retransmissions and silence cost what they cost.
+//! A private network with a configurable delay between two threads. Each side has a TUN device in its own
+//! namespace, and helper threads deliver every packet after half a round trip. Both sides use the kernel's
+//! real TCP, so connections, retransmissions and timeouts take realistic times.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Write};
@@ -38,8 +38,8 @@ impl Delay {
     }
 }
 
-/// Moves the calling thread, and the threads that it starts from now on, into a namespace with one device that has these
-/// addresses of the network.
+/// Moves the calling thread, and the threads that it starts afterwards, into a new network namespace. Returns
+/// the namespace's TUN device, which has these addresses.
 pub fn enter(addresses: &[Ipv4Addr]) -> io::Result<File> {
     unshare(CloneFlags::CLONE_NEWNET).map_err(|error| {
         io::Error::other(format!("a network namespace cannot be made ({error}): run this as root"))
@@ -51,7 +51,8 @@ pub fn enter(addresses: &[Ipv4Addr]) -> io::Result<File> {
         *to = from as libc::c_char;
     }
     request.ifr_ifru.ifru_flags = (libc::IFF_TUN | libc::IFF_NO_PI) as libc::c_short;
-    // SAFETY: the descriptor is open, and the kernel reads one ifreq from the pointer, which lives until after the call.
+    // SAFETY: the descriptor is open, and the kernel reads one ifreq from the pointer, which lives until
+    // after the call.
     unsafe { set_interface(tun.as_raw_fd(), &request) }.map_err(io::Error::from)?;
     for address in addresses {
         ip(&["address", "add", &address.to_string(), "dev", DEVICE])?;
@@ -62,7 +63,7 @@ pub fn enter(addresses: &[Ipv4Addr]) -> io::Result<File> {
     Ok(tun)
 }
 
-/// What is sent to this address of the calling thread's namespace vanishes from now on.
+/// Removes an address from the calling thread's namespace, so that packets sent to it are silently dropped.
 pub fn silence(address: Ipv4Addr) -> io::Result<()> {
     ip(&["address", "del", &format!("{address}/32"), "dev", DEVICE])
 }
@@ -98,7 +99,7 @@ pub fn join(one: &File, other: &File, delay: &Delay) -> io::Result<()> {
 fn deliver(packets: &Receiver<(Instant, Vec<u8>)>, mut to: File) {
     while let Ok((due, packet)) = packets.recv() {
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
-        // A device that does not take a packet has lost it, as networks do.
+        // A failed write is simply a lost packet, as on a real network.
         let _ = to.write(&packet);
     }
 }

@@ -1,6 +1,7 @@
-//! From "WireGuard is up" to "the volume is open", over a link with a delay: the real UnlockActor, fifteen real
-//! guardians, five of them silent and one with a wrong share. Run by `cargo xtask bench unlock`, as root. The volume is a
-//! directory: what LUKS itself takes is measured there. Prints one line of milliseconds for each kind.
+//! Measures the time from "WireGuard is up" to "the volume is open" over a link with a delay. It uses the
+//! real unlock actor and fifteen real guardians, of which five are unreachable and one has a wrong share. The
+//! volume is a directory, so the time that LUKS takes is not included. `cargo xtask bench unlock` runs it as
+//! root, and it prints one line of milliseconds for each kind of measurement.
 
 mod link;
 
@@ -30,11 +31,11 @@ const GUARDIANS: u8 = 15;
 const NODE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 4);
 const FIRST: u8 = 11;
 const PORT: u16 = 7500;
-/// Every third is dead: five of fifteen, the first one among them.
+/// The indexes of the unreachable guardians: every third one, starting with the first.
 const DEAD: [u8; 5] = [0, 3, 6, 9, 12];
 const LIAR: u8 = 1;
 const ROUND_TRIP: Duration = Duration::from_millis(50);
-/// What the first agent gave a peer before it asked the next one.
+/// The timeout for each guardian in the baseline, which asks the guardians one after another.
 const FIRST_AGENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn address(index: u8) -> Ipv4Addr {
@@ -72,7 +73,8 @@ fn main() -> Result<(), Failure> {
     })
 }
 
-/// The other side: all guardians, and when told so, silence where the dead ones were.
+/// Runs all guardians on the far side of the link, and makes the `DEAD` ones unreachable when `silenced`
+/// fires.
 fn guardians(
     stores: &std::path::Path,
     ready: &Sender<Result<std::fs::File, Failure>>,
@@ -90,7 +92,7 @@ fn guardians(
             actix_rt::spawn(vault_guardian::serve(config)?.1);
         }
         ready.send(Ok(tun.try_clone()?))?;
-        // The server works on threads of its own meanwhile; this one only waits.
+        // The servers run on their own threads, so this one only has to wait.
         while silenced.try_recv().is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -175,7 +177,7 @@ async fn measure(base: &std::path::Path, delay: &link::Delay, rounds: u32) -> Re
     Ok(())
 }
 
-/// The order of the first agent: one guardian after the other, until there are enough.
+/// Measures the baseline, which asks one guardian after another until there are enough shares.
 async fn one_by_one(client: &GuardianClient, state: &EarlyState, name: &str) -> Duration {
     let begun = Instant::now();
     let mut good = 0;
@@ -192,7 +194,7 @@ async fn one_by_one(client: &GuardianClient, state: &EarlyState, name: &str) -> 
     begun.elapsed()
 }
 
-/// `far 201.3 202.1`: milliseconds.
+/// Prints a label and the times in milliseconds, such as `far 201.300 202.100`.
 fn print(what: &str, times: &[Duration]) {
     let times: Vec<String> = times.iter().map(|time| format!("{:.3}", time.as_secs_f64() * 1e3)).collect();
     println!("{what} {}", times.join(" "));

@@ -1,4 +1,5 @@
-//! Peers that change their public address: the node records where it hears them, and asks others where they do.
+//! Tests peers that change their public address. A node records the endpoints of its handshakes, and asks
+//! other peers for the endpoints that they see.
 
 use std::net::SocketAddr;
 use std::path::Path;

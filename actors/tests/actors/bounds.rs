@@ -1,4 +1,5 @@
-//! Nothing fills up: the header over many replacements, with and without a checkpoint, and guardians in a boot loop.
+//! Tests that storage stays bounded: the header over many node replacements, with and without a checkpoint,
+//! and the guardians' stores during a boot loop.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -18,7 +19,7 @@ use crate::removed::{enroll, holders, key, member, tell, wallet};
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on_with, until};
 
-/// Returns when the reshare that follows a boot is over.
+/// Boots the node, and returns when the reshare that follows a boot is over.
 async fn boot(base: &Path, guardians: &Guardians) -> (Node, Arc<DirectoryVolume>) {
     let (volume, owner) =
         (Arc::new(DirectoryVolume::power_on(base).unwrap()), wallet().public_key().address());
@@ -108,7 +109,7 @@ async fn a_checkpoint_removes_machines_whose_dismissal_the_node_never_saw_also_a
 
         let (node, volume) = boot(base.path(), &guardians).await;
         until("the removed peer is dropped", || !has_peer(&node, known)).await;
-        // One that leaves them out does not bring them back.
+        // A later checkpoint that omits the removed machines does not bring them back.
         node.registry.facts.statements().accept(signed(2, &[(2, key(103))])).await.unwrap();
         until("the header has both checkpoints", || header(&volume).removed.len() == 3).await;
         tell(&node, 2, with_holders([member(ip(0), known), member(ip(1), unknown)])).await;
@@ -118,7 +119,7 @@ async fn a_checkpoint_removes_machines_whose_dismissal_the_node_never_saw_also_a
     }
 }
 
-/// No boot lasts until its first sweep.
+/// Each boot here ends before its first sweep, the periodic deletion of old shares.
 #[actix::test]
 async fn a_boot_loop_does_not_fill_the_guardians_with_old_generations() {
     let (guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
@@ -126,7 +127,7 @@ async fn a_boot_loop_does_not_fill_the_guardians_with_old_generations() {
     boot(base.path(), &guardians).await.1.cut_power();
     let (_, volume) = boot(base.path(), &guardians).await;
     assert_eq!(guardians.generations(0), [1, 2, 3]);
-    // As four boots leave it that end before a share is stored.
+    // Leave the header as four boots would that each began a reshare and lost power before storing a share.
     let mut state = header(&volume);
     for _ in 4..8 {
         state.custody = state.custody.begin(&state.custody.guardians()).unwrap();

@@ -1,5 +1,5 @@
-//! The life of a key with real guardians: it follows the cluster, it is split anew after a boot, a power cut anywhere
-//! leaves something that opens, and lists of peers are taken whole or not at all.
+//! Tests a key's life cycle with real guardians. The key follows the cluster's members, is reshared after a
+//! boot, and survives a power cut at any write. A membership list is applied whole or not at all.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl std::ops::Deref for Powered {
 }
 
 impl Powered {
-    /// Its actors still breathe, but nothing that they do reaches the disk.
+    /// Cuts the power. The node's actors keep running, but nothing that they do reaches the disk.
     pub fn cut_power(&self) {
         self.volume.cut_power();
     }
@@ -90,12 +90,13 @@ fn peer(index: usize) -> Peer {
     }
 }
 
-/// A node enrolled just now by this process, so that its first split is no older than its boot.
+/// Returns a node that was enrolled in this boot, so that no reshare after a boot is due.
 pub async fn fresh(base: &Path, guardians: &Guardians) -> Powered {
     use orama_actors::unlock::Provision;
     let node = boot(base, guardians);
     node.wait_for(Phase::Enrolling, SOON).await;
-    // Its peers are the cluster's alone: each guardian with a key of its own, as a gateway sends them.
+    // Start without peers, so that the node has only those from membership lists, where each guardian has its
+    // own key.
     let mut setup = setup();
     setup.peers.clear();
     let (progress, mut steps) = tokio::sync::mpsc::channel(1);
@@ -148,7 +149,7 @@ async fn a_key_follows_the_cluster_and_is_not_split_without_need() {
 async fn a_key_moves_to_a_committee_that_is_spread_over_sites_and_keeps_it_after_a_boot() {
     let mut guardians = Guardians::start();
     let peers: Vec<Peer> = (0..5).chain((0..4).map(|_| guardians.join())).map(peer).collect();
-    // Five guardians at one site, and two at each of two others.
+    // Five guardians are at site a, and two each at sites b and c.
     let site = |index: usize| Placement {
         site: Some(["a", "b", "c"][index.saturating_sub(3) / 2].into()),
         operator: None,
@@ -197,7 +198,7 @@ async fn after_a_boot_the_key_is_split_anew_and_the_new_split_opens() {
     assert_eq!(STANDARD.decode(share).unwrap()[0], 2, "the version of a sealed envelope");
 }
 
-/// The power goes at every write of a new split: before it reached the disk, and after.
+/// The power is cut at each header write of a reshare, both before and after the write reaches the disk.
 #[actix::test]
 async fn a_power_cut_at_any_write_leaves_a_volume_that_opens() {
     for point in [CrashPoint::BeforeRecord, CrashPoint::AfterRecord] {
@@ -241,7 +242,7 @@ async fn a_new_split_waits_until_all_its_guardians_keep_their_share() {
     assert_eq!(custody.n, 5);
 }
 
-/// A node whose key only the owner's wallet has, as genesis leaves it.
+/// Creates the volume of a genesis node, whose key only the owner's wallet keeps, and returns that key.
 fn genesis(base: &Path) -> VolumeKey {
     let volume = DirectoryVolume::power_on(base).unwrap();
     let key = VolumeKey::generate().unwrap();
@@ -310,7 +311,7 @@ async fn a_key_that_the_wallet_kept_passes_to_five_guardians_and_is_left_nowhere
     assert!(node.status().await.unlock.unwrap().good >= 3);
 }
 
-/// Breaks the console on the sentence of a commit: the actor panics right after the write.
+/// The console panics on the line that reports a commit, so the custody actor dies right after that write.
 #[actix::test]
 async fn an_actor_made_anew_goes_on_from_the_disk() {
     let guardians = Guardians::start();

@@ -99,7 +99,8 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
     assert_eq!(gateway.handshakes(), handshakes, "an enrolled node called the gateway");
 }
 
-/// The image names no gateway: its owner does, and that must be one of a cluster to which he admits the node.
+/// The image names no gateway, so the owner introduces one. The node still refuses a configuration that lacks
+/// the owner's admission.
 #[actix::test]
 async fn a_gateway_that_the_owner_names_must_bring_his_word_for_the_node() {
     let (mut gateway, guardians) = (Gateway::start().await, Guardians::start());
@@ -127,7 +128,7 @@ async fn a_gateway_that_the_owner_names_must_bring_his_word_for_the_node() {
     node.registry.enroll.ask(UseGateway(named.clone())).await.unwrap().unwrap();
     let mut socket = gateway.socket().await;
     assert_eq!(socket.hello().await.1, key);
-    // A neighbour who repeats it disturbs nothing.
+    // A replay of the introduction, as by an attacker on the same network, must not disturb the connection.
     node.registry.enroll.ask(UseGateway(named)).await.unwrap().unwrap();
     socket.say(&GatewayMessage::Waiting).await;
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
@@ -244,7 +245,7 @@ async fn a_guardian_that_is_down_fails_the_enrollment_and_a_new_code_comes() {
     assert_ne!(first, second);
     node.wait_for(Phase::Enrolling, SOON).await;
 
-    // The same node enrolls once the guardian is back: what was half made is made anew.
+    // The same node enrolls once the guardian is back, and formats the unfinished volume again.
     guardians.restart(2);
     socket.say(&GatewayMessage::Waiting).await;
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;

@@ -1,5 +1,5 @@
-//! What a node keeps for others, with its own real guardian at the agent's socket: given out before the volume is open,
-//! changed after, and still there whenever the power went.
+//! Tests the shares that a node keeps for others, with its own real guardian on the agent's socket. They can
+//! be read before the volume is open, can be changed only afterwards, and survive any power cut.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ use zeroize::Zeroizing;
 const SOON: Duration = Duration::from_secs(20);
 const OWN: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 4);
 
-/// A node with its own guardian, in a thread of its own as it is a process of its own elsewhere.
+/// A node with its own guardian. The guardian runs on a separate thread, in place of its separate process.
 struct Keeper {
     node: Node,
     volume: Arc<DirectoryVolume>,
@@ -91,7 +91,7 @@ impl Keeper {
         GuardianClient::new(String::from(digit).repeat(64), self.port)
     }
 
-    /// The guardian's store, called from a thread that may block.
+    /// Calls the guardian's store on a thread that may block.
     async fn store<T: Send + 'static>(&self, call: impl FnOnce(&AgentStore) -> T + Send + 'static) -> T {
         let socket = self.socket.clone();
         let called = tokio::task::spawn_blocking(move || call(&AgentStore::open(&socket).unwrap()));
@@ -100,7 +100,7 @@ impl Keeper {
 
     async fn running(&self) {
         self.node.wait_for(Phase::Running, SOON).await;
-        // The operators' digest is the first thing that is written.
+        // The digest of the operator's token is the agent's first write to the store, so wait for that.
         eventually("the operators' digest", async || {
             self.store(|store| store.operator_sha256().unwrap()).await
         })
@@ -126,8 +126,8 @@ async fn all_down(guardians: &mut Guardians) {
     }
 }
 
-/// The way of a share through a power loss of everything: taken while the node ran, given out while it waits, and changed
-/// again once it is open, by one and the same guardian.
+/// Follows a share through a power loss of the whole cluster. It is stored while the node runs, and served
+/// read-only while the node is locked. After the unlock, the same guardian accepts writes without a restart.
 #[actix::test]
 async fn a_waiting_node_gives_what_it_has_and_takes_nothing() {
     let mut guardians = Guardians::start();
@@ -217,13 +217,13 @@ async fn the_store_keeps_versions_bounds_the_note_and_addresses() {
             assert_eq!(store.endpoint("127.0.0.99".parse().unwrap()).unwrap(), None);
         })
         .await;
-    // As RFC 2104 and the agent's token file say.
+    // The digest must be derived from the agent's token file by HMAC (RFC 2104).
     let token = std::fs::read_to_string(base.path().join("mounted/agent/agent.token")).unwrap();
     let told = keeper.store(|store| store.operator_sha256().unwrap()).await;
     assert_eq!(told, Some(operator_sha256(&token)));
 }
 
-/// By hand, so that it is not the product's own line that is compared with itself.
+/// Computes the HMAC by hand, so that the test does not compare the product's code with itself.
 fn operator_sha256(token: &str) -> String {
     use sha2::{Digest, Sha256};
     let pad = |byte: u8| -> Vec<u8> { token.bytes().map(|key| key ^ byte).collect() };
@@ -262,7 +262,7 @@ async fn a_power_cut_at_a_write_leaves_the_old_or_the_new() {
     }
 }
 
-/// Shares of others arrive while the node splits its own key anew: both write the header.
+/// Other nodes' shares arrive while the node reshares its own key, so both write to the header at once.
 #[actix::test]
 async fn many_at_once_and_the_nodes_own_record_lose_nothing() {
     let guardians = Guardians::start();
@@ -304,7 +304,7 @@ async fn what_was_edited_outside_is_an_alarm_and_nothing_runs() {
         let text = std::fs::read_to_string(volume.held_path()).unwrap();
         let mut edited = text.replacen(from, to, 1);
         if from.contains("mac") {
-            // As long as before.
+            // Drop one character, so that the edited MAC keeps its length.
             edited.replace_range(edited.len() - 3..edited.len() - 2, "");
         }
         assert_ne!(text, edited);
@@ -321,7 +321,7 @@ async fn what_was_edited_outside_is_an_alarm_and_nothing_runs() {
     }
 }
 
-/// What reaches the socket and is no request of the guardian.
+/// Sends the socket everything but valid requests: another user, malformed lines and idle connections.
 #[actix::test]
 async fn strangers_and_nonsense_get_nothing_and_stop_nobody() {
     let guardians = Guardians::start();
@@ -329,7 +329,8 @@ async fn strangers_and_nonsense_get_nothing_and_stop_nobody() {
     let keeper = boot(base.path(), &guardians).await;
     let folder = tempfile::tempdir().unwrap();
     let other = folder.path().join("agent.sock");
-    // Root may give the socket to somebody else; whoever runs this test is not that one.
+    // Only root can bind the socket for another uid. The agent must then refuse this process, although it is
+    // root.
     if uid() == 0 {
         serve(AgentSocket::bind(&other, 4711).unwrap(), keeper.node.held.clone());
         let asked = tokio::task::spawn_blocking(move || AgentStore::open(&other).err().is_some());
@@ -358,7 +359,7 @@ async fn strangers_and_nonsense_get_nothing_and_stop_nobody() {
     for cut in [&b""[..], b"{\"hello\":{}}", &vec![b' '; LINE_LIMIT_BYTES + 10]] {
         assert_eq!(ask(cut).await, "");
     }
-    // Sixteen that say nothing take all the places; one more is served when one of them is late.
+    // Sixteen idle connections reach the limit, so another is served only after one of them has timed out.
     let mut silent = Vec::new();
     for _ in 0..16 {
         silent.push(tokio::net::UnixStream::connect(&keeper.socket).await.unwrap());
@@ -369,7 +370,7 @@ async fn strangers_and_nonsense_get_nothing_and_stop_nobody() {
     drop(silent);
 }
 
-/// The guardian's end of the socket believes no agent that answers nonsense.
+/// The guardian's end of the socket rejects malformed responses from the agent.
 #[test]
 fn an_agent_that_answers_nonsense_is_an_error() {
     use std::io::{Read, Write};
@@ -413,7 +414,8 @@ fn cause(error: &dyn std::error::Error) -> String {
     error.source().map(ToString::to_string).unwrap_or_default()
 }
 
-/// Whoever took over a gateway has the tokens of all guardians, and deletes nothing by that.
+/// An attacker who controls a gateway has the tokens of all guardians, but that is not enough to delete a
+/// share.
 #[actix::test]
 async fn where_the_owner_admits_nodes_no_share_is_deleted_without_his_word() {
     let (guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
@@ -454,12 +456,13 @@ async fn a_dismissal_deletes_the_shares_of_its_machine_and_not_of_the_next_with_
     let keeper = boot_with(DirectoryVolume::power_on(base.path()).unwrap(), &guardians, owner).await;
     keeper.running().await;
     crate::support::until("the record is read", || keeper.node.registry.facts.custody().is_some()).await;
-    // Where this test's requests come from.
+    // This test's requests come from this address.
     let ip = Ipv4Addr::LOCALHOST;
     let with = |key: Option<u8>| {
         removed::holders().into_iter().chain(key.map(|key| removed::member(ip, removed::key(key)))).collect()
     };
-    // Of the first machine, of its successor, and of one that stored its share under the previous release.
+    // Returns whether the shares of three identities may be deleted: the first machine's, its successor's,
+    // and one that stored its share under the previous release.
     let may = async || {
         let identities =
             ['a', 'b', 'c'].map(|digit| Identity::parse(&String::from(digit).repeat(64)).unwrap());
@@ -476,7 +479,7 @@ async fn a_dismissal_deletes_the_shares_of_its_machine_and_not_of_the_next_with_
     removed::tell(&keeper.node, 2, with(Some(22))).await;
     keeper.client('b').put(OWN, "luks-0b-g1", 1, b"second").await.unwrap();
     assert_eq!(may().await, [true, false, false]);
-    // A gateway can drop a peer without the owner.
+    // A gateway can drop a peer from its list without the owner, so that must not allow a deletion.
     removed::tell(&keeper.node, 3, with(None)).await;
     assert_eq!(may().await, [true, false, false]);
     removed::dismiss(&keeper.node, ip, removed::key(22)).await;

@@ -1,5 +1,5 @@
-//! A node leaves its cluster: the mark first, then everything is stopped and erased, and whenever the power goes the next
-//! boot goes on with it. What comes after is a node like any other that was never enrolled.
+//! Tests a node that leaves its cluster. It marks the header first, and then stops and erases everything.
+//! After a power cut the next boot resumes the erasure. The result is a node that looks never enrolled.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,7 +50,8 @@ async fn a_node_that_leaves_is_blank_and_boots_into_enrollment_mode() {
     assert!(matches!(volume.erase(), Err(LeaveError::NotMarked { .. })), "without a mark nothing is erased");
     assert!(ALL.iter().all(|index| !guardians.generations(*index).is_empty()));
     leave(&node).await.unwrap();
-    // The gateway takes the node out of WireGuard as soon as it has this answer.
+    // The shares must be gone already, since the gateway removes the node from WireGuard as soon as it has
+    // this reply.
     assert!(ALL.iter().all(|index| guardians.generations(*index).is_empty()), "a share is left");
     assert!(node.console.says("this node's shares are deleted at 5 of 5 guardians"));
     leave(&node).await.unwrap();
@@ -73,7 +74,7 @@ async fn a_node_that_leaves_as_soon_as_it_runs_still_knows_who_has_its_shares() 
     let node = power_on_with(volume, Options::without_gateway(guardians.port));
     node.wait_for(Phase::Running, SOON).await;
     let late = async {
-        // Mailboxes keep their order: with this answer, the boot actor has begun to leave.
+        // Mailboxes keep their order, so once this is answered the boot actor has begun to handle `Leave`.
         node.status().await;
         node.start_custody(guardians.port);
     };

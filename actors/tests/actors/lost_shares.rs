@@ -47,7 +47,7 @@ async fn a_node_that_lost_every_share_reshares_and_unlocks_after_a_power_cut() {
         let guardians = Guardians::start();
         let base = if was_updated { enrolled(&guardians).await } else { tempfile::tempdir().unwrap() };
         let node = if was_updated {
-            // Earlier releases kept no spare shares.
+            // Remove the spare shares, which earlier releases did not keep.
             let files = walk(base.path());
             files
                 .iter()

@@ -1,4 +1,4 @@
-//! A node that was off while another one joined hears of it from the others, whoever leads the cluster by then.
+//! Tests that a node that was off while another one joined learns of it from its peers, without a gateway.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -29,7 +29,7 @@ fn ip(last: u8) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 0, last)
 }
 
-/// The node with this last number, in the cluster that began with key 1.
+/// Returns the admitted node at 127.0.0.`last`, in the cluster whose genesis node has key 1.
 fn peer(last: u8, wallet: &SecretKey) -> Peer {
     let [wireguard, cluster] = [last, 1].map(|byte| key(byte).parse().unwrap());
     let machine = Admission { node: node_id(ip(last)).parse().unwrap(), wireguard, cluster };
@@ -89,7 +89,8 @@ async fn a_node_that_was_off_meets_who_joined_meanwhile() {
     until("the newcomer", || known(&late) == [ip(51), ip(62)]).await;
     let keys = |node: &Node| node.mesh.0.lock().unwrap().clone().unwrap().peers;
     assert!(keys(&late).iter().any(|peer| peer.public_key.to_string() == key(62)), "WireGuard knows it, too");
-    // The next list of a gateway is not older for it, and takes away whom it does not name.
+    // Learning from a peer does not raise the revision, so the gateway's next list is applied, and removes
+    // the node that it omits.
     told(&late, 2, vec![peer(51, &wallet)]).await;
     assert_eq!(known(&late), [ip(51)]);
 }

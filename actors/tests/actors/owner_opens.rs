@@ -1,5 +1,5 @@
-//! The first node of a cluster on a directory volume: enrolled over port 9999 by its owner's wallet, and opened by it
-//! after each boot. Whoever is not the owner, or repeats what the owner said, changes nothing.
+//! Tests a genesis node on a directory volume. The owner's wallet enrolls it over port 9999 and unlocks it
+//! after each boot. Requests from other wallets, and replays of the owner's, change nothing.
 
 use std::path::Path;
 use std::time::Duration;
@@ -72,7 +72,8 @@ async fn request(node: &Node, wallet: &SecretKey) -> GenesisRequest {
     GenesisRequest { statement, configuration, signature }
 }
 
-/// A folder with an enrolled genesis node, its power cut, and the agent token that its owner got.
+/// Returns a folder with an enrolled genesis node that is powered off, and the agent token that its owner
+/// got.
 async fn enrolled() -> (tempfile::TempDir, String) {
     let base = tempfile::tempdir().unwrap();
     let node = boot(base.path());
@@ -142,7 +143,8 @@ async fn strangers_and_replays_enroll_nothing_and_use_nothing_up() {
     let (status, body) = post(&node, &sound).await;
     assert_eq!(status, 200, "{body}");
     node.wait_for(Phase::Running, SOON).await;
-    // The same boot cannot show it (the port is closed); the next one has another one-time key.
+    // The enrolled node has closed its port, so replay the request to another node, whose one-time key
+    // differs.
     let other = tempfile::tempdir().unwrap();
     let node = boot(other.path());
     let _: serde_json::Value = get(&node, "/").await;

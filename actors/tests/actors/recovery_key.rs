@@ -1,4 +1,5 @@
-//! The recovery key: asked for at an enrollment through a gateway, kept by the operator, and good when guardians are gone.
+//! Tests the recovery key. The operator requests it during an enrollment through a gateway and keeps it, and
+//! it unlocks the node when the guardians are gone.
 
 use std::path::Path;
 use std::time::Duration;
@@ -49,20 +50,20 @@ fn wish(node: &PublicKey, operator: &PrivateKey, wallet: &SecretKey) -> Recovery
     RecoveryRequest { signature: wallet.sign(&statement).to_string(), statement }
 }
 
-/// What the operator kept.
+/// The recovery key and the node's response, which the operator keeps.
 struct Kept {
     key: [u8; 32],
     answer: RecoveryAnswer,
 }
 
-/// Enrolls a node with a recovery key; its power is cut then.
+/// Enrolls a node with a recovery key, and leaves it powered off.
 async fn enrolled(base: &Path, gateway: &mut Gateway, guardians: &Guardians) -> Kept {
     let node = power_on(base, options(gateway, guardians, false));
     let mut socket = gateway.socket().await;
     let (_, own) = socket.hello().await;
     let (own, operator): (PublicKey, _) = (own.parse().unwrap(), PrivateKey::generate());
     socket.say(&GatewayMessage::Waiting).await;
-    // Somebody else's word for it changes nothing.
+    // A recovery request that another wallet signed is refused.
     let forged = wish(&own, &operator, &SecretKey::from_bytes(&[0x22; 32]).unwrap());
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: Some(forged) }).await;
     let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
@@ -135,7 +136,8 @@ async fn with_every_guardian_gone_the_owner_opens_the_node_and_it_is_split_anew(
     assert!(matches!(&genesis, Err(OwnerRejection::NotWaiting(why)) if why.contains("with 5 guardians")));
     let header = node.registry.unlock.ask(GetRecoveryKey).await.unwrap();
     assert!(matches!(&header, Err(OwnerRejection::NotWaiting(_))), "{header:?}");
-    // The statement for a genesis key is another one, and another key is another key.
+    // The node rejects a signature over the genesis statement, an unlock of the genesis kind, and a wrong
+    // key.
     let other = bring(&node, UnlockKind::Recovery, &kept.key, UnlockKind::Genesis).await;
     assert!(matches!(other, Err(OwnerRejection::Signer(_))), "{other:?}");
     let genesis = bring(&node, UnlockKind::Genesis, &kept.key, UnlockKind::Genesis).await;
@@ -148,15 +150,15 @@ async fn with_every_guardian_gone_the_owner_opens_the_node_and_it_is_split_anew(
     assert!(node.console.says("the owner opens the volume with the recovery key"));
     let refused = node.registry.unlock.ask(GetChallenge).await.unwrap();
     assert!(matches!(&refused, Err(OwnerRejection::NotWaiting(why)) if why.contains("not needed now")));
-    // Nobody to gather from: the key is inside until there is somebody to split it over.
+    // With all guardians down, the key stays in the volume until it can be reshared.
     let vault = Vault::at(&base.path().join("mounted"));
     assert!(vault.recovered_key(1).unwrap().is_some());
 
-    // The next split has begun and waits for guardians. The power goes once its commit has reached the disk.
+    // The reshare has begun and is waiting for guardians. Cut the power once its commit has reached the disk.
     crate::custody::wait_custody(&node, |custody| custody.state == "storing").await;
     volume.crash_at(CrashPoint::AfterRecord);
     for index in 0..5 {
-        // All that they kept is lost.
+        // The guardian comes back with an empty store.
         guardians.files(index).into_iter().for_each(|file| std::fs::remove_file(file).unwrap());
         guardians.restart(index);
     }

@@ -1,4 +1,5 @@
-//! After a succession a node replaces its volume key, wherever the power goes; and the check of its shares.
+//! Tests that a node replaces its volume key after a succession, with a power cut at any point. Also tests
+//! the check of its shares.
 
 mod shrink;
 
@@ -48,7 +49,7 @@ fn header(volume: &DirectoryVolume) -> EarlyState {
     state
 }
 
-/// A node that is off, and its recovery key.
+/// Returns an enrolled node that is off, and its recovery key.
 async fn enrolled(guardians: &Guardians, keeps_wallet: bool) -> (tempfile::TempDir, Key) {
     let (base, mut setup) = (tempfile::tempdir().unwrap(), setup());
     let (give, mut given) = tokio::sync::mpsc::channel::<Recovered>(1);
@@ -65,7 +66,8 @@ async fn enrolled(guardians: &Guardians, keeps_wallet: bool) -> (tempfile::TempD
     (base, kept.await.unwrap())
 }
 
-/// Makes any one of these wallets the owner, in the header of a node that is off.
+/// Writes a succession into the header of a node that is off. Afterwards any one of `wallets` can sign as the
+/// owner.
 fn succeed(base: &Path, signer: u8, wallets: &[u8]) {
     let volume = DirectoryVolume::power_on(base).unwrap();
     let mut state = header(&volume);
@@ -80,7 +82,8 @@ fn succeed(base: &Path, signer: u8, wallets: &[u8]) {
     volume.write_early_state(&state, &Vault::at(&base.join("sealed")).mac_key().unwrap()).unwrap();
 }
 
-/// Unlocks by the guardians, or by the key in the header, which wallet 2 or the founder opens.
+/// Boots the node. Its guardians unlock it, or else wallet 2 or the founder does with the header's sealed
+/// key.
 async fn boot(base: &Path, guardians: &Guardians) -> (Node, Arc<DirectoryVolume>) {
     let volume = Arc::new(DirectoryVolume::power_on(base).unwrap());
     let owner = Some(wallet(FOUNDER).public_key().address());
@@ -107,7 +110,8 @@ async fn renew(node: &Node, owner: u64, receipt: Option<&Key>) -> Result<Renewed
     answer.unwrap_or(Err(RenewalProblem::NotYet(owner)))
 }
 
-/// Waits while the node answers 503, as the CLI does. `None` if the power went first.
+/// Requests the renewed recovery key, and retries on 503 as the CLI does. Returns `None` if the power was cut
+/// first.
 async fn fetch(
     (node, volume): &(Node, Arc<DirectoryVolume>),
     owner: u64,
@@ -128,7 +132,8 @@ fn is_noted(base: &Path) -> bool {
     std::fs::read(base.join("mounted/agent/rekey")).is_ok_and(|note| note.len() > 8)
 }
 
-/// Exports the file, whose key goes to `kept`. Returns whether the replacement ended before the power went.
+/// Exports the recovery file and stores its key in `kept`. Returns whether the key's replacement finished
+/// before the power was cut.
 async fn export(running: &(Node, Arc<DirectoryVolume>), base: &Path, owner: u64, kept: &mut Key) -> bool {
     let Some(renewed) = fetch(running, owner, None).await else { return false };
     *kept = opened(&renewed.sealed_key, 2).unwrap();
@@ -138,7 +143,8 @@ async fn export(running: &(Node, Arc<DirectoryVolume>), base: &Path, owner: u64,
     volume.probe().is_ok()
 }
 
-/// Returns whether the replacement ended before the power went.
+/// Replaces the key, with a power cut at `point` once that has been passed `passes` times. Returns whether
+/// the replacement finished before the cut.
 async fn replace(keeps_wallet: bool, point: CrashPoint, passes: u32) -> bool {
     let (guardians, cut) = (Guardians::start(), format!("{point:?} after {passes}"));
     let (base, old) = enrolled(&guardians, keeps_wallet).await;
@@ -167,7 +173,7 @@ async fn replace(keeps_wallet: bool, point: CrashPoint, passes: u32) -> bool {
 fn survives_every_power_cut(keeps_wallet: bool) {
     use CrashPoint::{AfterKeys, AfterRecord, BeforeKeys, BeforeRecord};
     for point in [BeforeKeys, AfterKeys, BeforeRecord, AfterRecord] {
-        // A runtime for each, which ends the actors of the nodes that are off.
+        // Each attempt gets its own runtime, whose end stops the actors of the nodes that are off.
         let ends = |passes: &u32| actix::System::new().block_on(replace(keeps_wallet, point, *passes));
         let writes = (0..20).find(ends);
         assert!(writes >= Some(2), "{point:?}: {writes:?}");
@@ -192,7 +198,8 @@ async fn the_former_key_stays_through_a_full_disk_and_a_second_succession_until_
     let running = boot(base.path(), &guardians).await;
     let warns =
         |node: &Node, text: &str| node.registry.facts.node().alarms.iter().any(|it| it.contains(text));
-    // The note's temporary file cannot be written.
+    // A folder in its place keeps the temporary file of `agent/rekey` from being written, as a full disk
+    // would.
     let obstacle = base.path().join("mounted/agent/.rekey.new");
     std::fs::create_dir(&obstacle).unwrap();
     running.0.start_custody(guardians.port);
@@ -211,7 +218,7 @@ async fn the_former_key_stays_through_a_full_disk_and_a_second_succession_until_
     assert!(export(&running, base.path(), 2, &mut kept).await);
     assert_eq!([old, first, kept].map(|key| opens(&running.1, &key)), [false, false, true]);
     until("the warning ends", || !warns(&running.0, "owner")).await;
-    // Another machine gets the same file later.
+    // A later export, as from another operator's machine, returns the same key.
     let again = fetch(&running, 2, None).await.unwrap();
     assert!(
         again.exported

@@ -1,4 +1,4 @@
-//! What a removed node and the holder of a node file may still reach, now and after a reboot.
+//! Tests what a removed node and the holder of a node file can still reach, before and after a reboot.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -59,13 +59,13 @@ pub async fn tell(node: &Node, revision: u64, peers: Vec<Peer>) {
     node.registry.custody.ask(SetPeers(list)).await.unwrap().unwrap();
 }
 
-/// The guardians as nodes, each with the key of its last number.
+/// Returns the guardians as nodes. Each one's key is derived from the last number of its address.
 pub fn holders() -> Vec<Peer> {
     let ips = (0..guardians::COUNT.into()).map(guardians::ip);
     ips.map(|ip| Peer { guardian: true, ..member(ip, key(ip.octets()[3])) }).collect()
 }
 
-/// A node of an owner's cluster, with a recovery file and [`holders`].
+/// Enrolls a node in a cluster with an owner. Its peers are [`holders`] and the operator's recovery file.
 pub async fn enroll(base: &Path, guardians: &Guardians) {
     let peer = |ip: &str, public_key: String, endpoint| PeerState {
         public_key,
@@ -98,7 +98,7 @@ async fn a_removed_node_that_holds_a_share_reaches_only_the_guardian() {
     assert_eq!(limits(&node), [(OPERATOR, Reach::AllButGuardian)]);
     assert!(node.registry.facts.is_operator(OPERATOR) && !node.registry.facts.is_operator(guardians::ip(0)));
 
-    // No reshare can free the key of them now.
+    // With three guardians down no reshare can finish, so the removed nodes keep their shares.
     for index in 0..3 {
         guardians.stop(index).await;
     }

@@ -22,7 +22,7 @@ async fn push(node: &Node, code: &str, body: impl Into<String>) -> (u16, String)
     (response.status().as_u16(), String::from_utf8(body.to_vec()).unwrap())
 }
 
-/// What a Go gateway marshals: no fields of ours.
+/// Returns a configuration as upstream's Go gateway sends it, without the fields that only OramaOS has.
 fn configuration() -> Vec<u8> {
     let config = gateway::config();
     let peers: Vec<_> = config

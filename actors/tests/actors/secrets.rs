@@ -102,7 +102,7 @@ impl Machine {
         running
     }
 
-    /// What the CLI does.
+    /// Prepares a rotation as the CLI does. Returns the new secret, the statement and this node's grant.
     async fn rotation(&self, running: &Running, epoch: u64) -> (Redacted, Rotation, Grant) {
         let (secret, challenge) = (grant::fresh_secret(epoch).unwrap(), PrivateKey::generate());
         let request = secrets::request(&running.facts, challenge.public()).await.unwrap();
@@ -230,7 +230,8 @@ async fn anode_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_new
         let is_asked = || orama_actors::roles::may_ask(&first.facts, &id, "vault-guardian");
         assert!(!is_asked());
 
-        // What a node has that is enrolled after the rotation.
+        // Give the omitted node the credentials that it would have if it had been enrolled after the
+        // rotation.
         let credentials = match is_worker {
             true => Credentials::for_worker(secret.expose(), &id, &Default::default()).unwrap(),
             false => secrets::credentials(first.volume.root()).unwrap(),

@@ -1,4 +1,5 @@
-//! A node follows its owner's successions, wherever the power goes, and a former owner commands it no more.
+//! Tests that a node follows its owner's successions, with a power cut at any point, and then rejects a
+//! former owner's commands.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use crate::support::guardians::Guardians;
 use crate::support::{Options, power_on_with, until};
 
 const SOON: Duration = Duration::from_secs(20);
-/// [`crate::removed::wallet`].
+/// The key byte of the founder's wallet, which is [`crate::removed::wallet`].
 const FOUNDER: u8 = 7;
 
 fn wallet(byte: u8) -> SecretKey {
@@ -32,7 +33,7 @@ fn sign(text: &str, by: &[u8]) -> String {
     join(&Vec::from_iter(by.iter().map(|byte| wallet(*byte).sign(text))))
 }
 
-/// The founder hands the cluster with this id over to two wallets, of which both must sign.
+/// Returns the owner after the founder has handed this cluster over to two wallets, both of which must sign.
 fn successor(cluster: u8, wallets: [u8; 2], kept: &[&str]) -> Owner {
     let holder =
         |byte| Holder { wallet: wallet(byte).public_key().address(), seal_to: wallet(byte).public_key() };
@@ -62,7 +63,7 @@ async fn a_node_that_was_off_follows_a_list_and_refuses_the_former_owner() {
     node.wait_for(Phase::Running, SOON).await;
     until("the record is read", || node.registry.facts.custody().is_some()).await;
 
-    // The founder admitted 31 before the succession, and 32 after it.
+    // The founder admitted node 31 before the succession, and node 32 after it.
     let owner = successor(1, [8, 9], &[&machine(31).to_string()]);
     let by = |last, wallets: &[u8]| Peer {
         admission: Some(sign(&machine(last).to_string(), wallets)),

@@ -1,4 +1,4 @@
-//! Actors of a whole node panic at bad moments, and the node goes where it was going.
+//! Makes the actors of a whole node panic at bad moments, and checks that the node still reaches its goal.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Provisioning and unlocking with real guardians, good, bad, slow and missing, and with a header that was tampered with.
+//! Tests provisioning and unlocking with guardians that are healthy, lying, slow or down, and with a header
+//! that was tampered with.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -50,7 +51,7 @@ async fn wireguard_comes_up_when_the_uplink_has_its_address_and_loses_no_handsha
     let options = Options { network: false, ..Options::without_gateway(guardians.port) };
     let node = power_on(base.path(), options);
     node.wait_for(Phase::Joining, SOON).await;
-    // A premature request would be ahead of these two in the actors' queues.
+    // These two requests flush the actors' queues, so a premature `BringUp` would have been handled by now.
     node.status().await;
     assert!(node.registry.wg.ask(orama_actors::wg::GetWireguard).await.unwrap().is_err());
     assert_eq!(node.mesh.peers(), None, "its first handshake would be lost");
@@ -59,7 +60,7 @@ async fn wireguard_comes_up_when_the_uplink_has_its_address_and_loses_no_handsha
     assert_eq!(node.status().await.unlock.unwrap().attempts, 1);
 }
 
-/// What each guardian answered, once all had the time to.
+/// Waits until every guardian has responded or timed out, and returns the outcomes.
 async fn heard_out(node: &Node) -> Vec<String> {
     eventually("every guardian's answer", async || {
         let guardians = node.status().await.unlock.unwrap().guardians;
@@ -82,7 +83,8 @@ async fn liars_are_named_although_the_others_were_enough() {
     assert_eq!(node.status().await.unlock.unwrap().good, 3);
 }
 
-/// An envelope as the header of this volume would expect it, but of this generation and with another share.
+/// Returns a guardian's response with an envelope for this volume and node, but with the given generation and
+/// a wrong share.
 fn forged(base: &Path, generation: u64, x: u8) -> String {
     let volume = DirectoryVolume::power_on(base).unwrap();
     let Ok(Probe::Enrolled { state, .. }) = volume.probe() else { panic!("not enrolled") };
@@ -134,7 +136,7 @@ async fn a_holder_that_comes_up_is_asked_at_once() {
         guardians.stop(index).await;
     }
     let node = boot(base.path(), &guardians);
-    // The fifth pause is of 16 s.
+    // Wait for the fifth pause, which is 16 s with jitter, so that an early retry is easy to tell.
     let mut facts = node.registry.facts.watch();
     let long = facts.wait_for(|node| {
         ["13", "14", "15", "16", "17", "18", "19"]
@@ -178,7 +180,7 @@ async fn silent_guardians_time_out_and_are_named() {
     assert!(reason.contains("node-127.0.0.11 timed out; node-127.0.0.12 timed out"), "{reason}");
 }
 
-/// Changes the record in the header without the MAC key, as somebody with the disk in hand can.
+/// Edits the early state in the header without the MAC key, as an attacker with the disk can.
 fn edit_record(base: &Path, from: &str, to: &str) {
     let path = base.join("token.json");
     let mut token: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
@@ -364,10 +366,11 @@ async fn a_stop_that_outlasts_the_announcement_of_a_reboot_causes_no_hold() {
     until("the node has read its record", || node.registry.facts.custody().is_some()).await;
     node.registry.custody.ask(AnnounceReboot).await.unwrap();
     guardians.pass(20 * 60);
-    // The first of these rounds may have begun before, and the last may be unanswered.
+    // Wait for three rounds, since the first may have begun before the clocks advanced and the last may be
+    // unanswered.
     let enough = relay.announcements() + 3 * usize::from(COUNT);
     until("further announcements", || relay.announcements() >= enough).await;
-    // The announcement with which this reboot begins must not help.
+    // Block the announcement that this reboot sends, so that only the repeated ones can prevent the hold.
     relay.cut();
     reboot(&node).await;
     unlocks_at_once_after_a_long_reboot(base.path(), &guardians).await;
@@ -395,7 +398,8 @@ async fn reboot(node: &Node) {
 }
 
 async fn unlocks_at_once_after_a_long_reboot(base: &Path, guardians: &Guardians) {
-    // Longer than a silent owner counts as present, shorter than it announced.
+    // This is longer than a node without heartbeats counts as present, but within the announced reboot's
+    // window.
     guardians.pass(25 * 60);
     let node = boot(base, guardians);
     node.wait_for(Phase::Running, HOLD_DOWN - Duration::from_secs(1)).await;

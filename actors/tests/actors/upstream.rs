@@ -43,12 +43,12 @@ fn boot(base: &Path, peer_wait: Option<Duration>, sweep_pause: Duration) -> (Nod
         Options { mode: EnrollMode::SealedPush, peer_wait, ..Options::without_gateway(GUARDIAN_PORT) };
     let mut node = power_on_with(volume.clone(), options);
     node.sweep_pause = sweep_pause;
-    // The real intervals must keep within the guardians' rate limit.
+    // Use the real intervals, to test that they stay within the guardians' rate limit.
     node.start_custody_with(CustodySettings::new(GUARDIAN_PORT));
     (node, volume)
 }
 
-/// The gateway's cipher, from another library than the node's.
+/// Returns the gateway's cipher, built with a different library from the node's.
 fn cipher(code: &str) -> LessSafeKey {
     let secret = Salt::new(HKDF_SHA256, &[]).extract(code.as_bytes());
     LessSafeKey::new(secret.expand(&[b"orama-enrollment-seal-v1"], &AES_256_GCM).unwrap().into())
@@ -94,7 +94,8 @@ impl Cluster {
         json!({"node_id": "node-127.0.0.4", "wireguard_config": text, "cluster_secret": "5e", "peers": peers})
     }
 
-    /// Sends no code header, follows no redirect, and waits for 30 s.
+    /// Posts the body as upstream's gateway does: without a code header or redirects, and with a 30 s
+    /// timeout.
     async fn push(&self, body: String) -> (u16, Vec<u8>) {
         let client = awc::Client::builder().timeout(Duration::from_secs(30)).disable_redirects().finish();
         let request = client.post(format!("http://{}{PUSH_PATH}", self.node.page)).content_type("text/plain");
@@ -102,7 +103,7 @@ impl Cluster {
         (response.status().as_u16(), response.body().await.unwrap().to_vec())
     }
 
-    /// Returns the agent token.
+    /// Pushes the configuration, and returns the agent token.
     async fn enroll(&self, config: &Value) -> String {
         let code = self.node.code().await;
         let (status, body) = self.push(seal(&code, config)).await;
@@ -190,7 +191,8 @@ async fn a_running_node_replaces_shares_that_an_upgrade_made_unreadable() {
 #[actix::test]
 async fn the_push_is_answered_at_once_and_the_node_waits_for_late_peers() {
     let cluster = Cluster::of(&[Version::Current; 4], None).await;
-    // Storing a share gives up after 6 s of closed connections.
+    // Storing a share gives up after 6 s of closed connections, so only the wait for peers can outlast these
+    // 7 s.
     cluster.guardians[3].state().unreachable_until = Some(Instant::now() + Duration::from_secs(7));
     cluster.enroll(&cluster.config()).await;
     assert!(!cluster.node.console.says("volume formatted"));
@@ -305,7 +307,8 @@ async fn a_lost_or_damaged_copy_is_noticed_and_replaced() {
 
 #[actix::test]
 async fn a_split_whose_signed_copy_was_refused_is_not_committed() {
-    // A refusal after an unanswered attempt passes for a share that is already stored.
+    // The errors are returned last first. The node takes a refusal after a failed attempt to mean that the
+    // share is already stored, so only the read-back can notice.
     let errors = vec![(500, "disk full"), (429, "rate limit exceeded")];
     let cluster = Cluster::of(&[Version::Old; 3], None).await;
     cluster.guardians[0].state().signed_put_errors.clone_from(&errors);
@@ -322,7 +325,7 @@ async fn a_split_whose_signed_copy_was_refused_is_not_committed() {
 async fn a_split_of_the_previous_release_is_replaced_without_blame() {
     let mut cluster = Cluster::enrolled(&[Version::Old; 4]).await;
     cluster.drop_signed_copies();
-    // The reshare waits for this guardian, so the check sees the inherited split.
+    // The reshare waits for this guardian, so the check still sees the previous release's shares.
     cluster.guardians[3].stop().await;
     cluster.power_cycle().await;
     assert_eq!(cluster.lost().await, 0);
@@ -333,7 +336,7 @@ async fn a_split_of_the_previous_release_is_replaced_without_blame() {
 #[actix::test]
 async fn a_sweep_takes_less_than_half_of_the_rate_limit() {
     let mut cluster = Cluster::enrolled(&VERSIONS).await;
-    // Each of these names is listed as the first generation, which the reboot makes obsolete.
+    // Add 18 names that all parse as generation 1, which the reboot makes obsolete.
     for guardian in &cluster.guardians {
         let secrets = &mut guardian.state().secrets;
         let ((identity, name), secret) = secrets.clone().pop_first().unwrap();
@@ -346,7 +349,7 @@ async fn a_sweep_takes_less_than_half_of_the_rate_limit() {
     cluster.reboot().await;
     let deletions = || Vec::from_iter(cluster.guardians.iter().map(|it| it.state().deletions));
     until("the sweep has run", || deletions().iter().all(|count| *count >= 16)).await;
-    // A sweep that went on would delete more during this check.
+    // A sweep that did not stop at 16 would delete more while this check runs.
     assert_eq!(cluster.lost().await, 0);
     assert_eq!(deletions(), [16; 3]);
 }

@@ -19,7 +19,7 @@ fn client() -> GuardianClient {
     GuardianClient::for_node(&key(), GUARDIAN_PORT).with_port_fallback(true)
 }
 
-/// Uses only the identity that release 0.4 knows.
+/// Returns a client that uses only the identity that release 0.4 knows.
 fn plain_client(port: u16) -> GuardianClient {
     GuardianClient::new(orama_mesh::identity(&key()), port)
 }
@@ -123,7 +123,7 @@ async fn by_default_a_program_on_upstreams_port_is_never_asked() {
 #[actix::test]
 async fn both_identities_share_one_deadline() {
     let (old, current) = tokio::join!(Upstream::start(Version::Old), Upstream::start(Version::Current));
-    // The three requests of one identity fit into the limit, and six do not.
+    // With this delay the three requests of one identity fit within the timeout, but the six of both do not.
     for guardian in [&old, &current] {
         guardian.state().delay = GUARDIAN_TIMEOUT / 4;
     }

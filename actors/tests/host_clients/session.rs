@@ -1,5 +1,10 @@
-//! Runs a client once for each line `ARGUMENTS => EXPECTED`. The output must contain EXPECTED, with white space collapsed.
-//! After `!` the command must fail, after `~` it is polled, `=NAME` saves the output as `$NAME`, and `>FILE` as a file.
+//! Runs a client once for each script line `ARGUMENTS => EXPECTED`. The output, with white space collapsed,
+//! must contain EXPECTED. A prefix on EXPECTED changes that:
+//!
+//! * `!` requires the command to fail.
+//! * `~` repeats the command until the output matches.
+//! * `=NAME` saves the output as `$NAME`.
+//! * `>FILE` saves the output in a file.
 
 use std::cell::Cell;
 use std::net::Ipv4Addr;
@@ -43,7 +48,7 @@ pub fn redis_cli(node: Ipv4Addr) -> Command {
     command
 }
 
-/// Each command goes to the next node, and the script starts once at each.
+/// Runs the Olric script once per node, starting at that node and sending each command to the next in turn.
 pub fn olric(nodes: &[Ipv4Addr]) {
     for first in 0..nodes.len() {
         let next = Cell::new(first);

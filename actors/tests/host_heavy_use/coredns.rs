@@ -1,4 +1,4 @@
-//! Names. Only the cluster's own are asked for, so that nothing is forwarded.
+//! Tests CoreDNS under load. Only the cluster's own names are queried, so that nothing is forwarded.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,7 +8,7 @@ use super::{all_at_once, alone, megabytes};
 
 const NXDOMAIN: u8 = 3;
 
-/// Over TCP, as a lost datagram would look like no answer.
+/// Queries `name` and returns the response code. It uses TCP, as a lost datagram would look like a failure.
 fn response_code(stream: &mut TcpStream, name: &str) -> u8 {
     let mut message = vec![0, 0, 0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.split('.') {
@@ -33,7 +33,7 @@ fn coredns_answers_all_clients() {
         all_at_once("queries", |client| {
             let mut stream = TcpStream::connect(at(53)).unwrap();
             stream.set_read_timeout(Some(PATIENCE)).unwrap();
-            // It closes a connection after 128.
+            // Send at most 100 queries, since CoreDNS closes a connection after 128.
             for query in 0..(megabytes() / 10).clamp(1, 100) {
                 assert_eq!(
                     response_code(&mut stream, &format!("n{client}-{query}.orama.internal")),

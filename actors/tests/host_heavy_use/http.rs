@@ -1,4 +1,4 @@
-//! An HTTP/1.0 client that streams. Without chunked responses, Go's servers try `sendfile`.
+//! A streaming HTTP/1.0 client. HTTP/1.0 has no chunked responses, so Go's servers try `sendfile`.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -28,13 +28,14 @@ impl<'a> Request<'a> {
         self
     }
 
-    /// Returns the status.
+    /// Sends the request, copies the response body to `answer`, and returns the status.
     pub fn try_send(mut self, answer: &mut dyn Write) -> io::Result<u16> {
         let stream = TcpStream::connect(self.address)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
         (&stream).write_all(format!("{}Content-Length: {}\r\n\r\n", self.head, self.length).as_bytes())?;
-        // A server that refuses the request answers without reading it.
+        // A failed send is not an error yet, since a server that refuses the request responds without reading
+        // it.
         let sent = io::copy(&mut self.body, &mut &stream);
         let mut reader = BufReader::new(&stream);
         let mut lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
@@ -53,7 +54,7 @@ impl<'a> Request<'a> {
         (status, String::from_utf8_lossy(&answer).into_owned())
     }
 
-    /// The text of a success.
+    /// Returns the response body, and panics unless the status is 200.
     pub fn expect(self) -> String {
         let (status, text) = self.text();
         assert_eq!(status, 200, "{text}");

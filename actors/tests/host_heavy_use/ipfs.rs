@@ -1,4 +1,4 @@
-//! kubo and ipfs-cluster.
+//! Tests kubo and ipfs-cluster under load.
 
 use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};

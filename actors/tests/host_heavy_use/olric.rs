@@ -1,4 +1,4 @@
-//! The cache, far past eviction.
+//! Tests Olric with far more data than it can keep, so that it must evict.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
@@ -14,10 +14,10 @@ fn connect() -> BufReader<TcpStream> {
     BufReader::new(stream)
 }
 
-/// The answer's first line, or the value.
+/// Sends a command, and returns the value from the response, or else its first line.
 fn ask(connection: &mut BufReader<TcpStream>, words: &[&str]) -> String {
     let parts: String = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();
-    // A server that refuses the command answers without reading it.
+    // A failed send is not an error yet, since a server that refuses the command responds without reading it.
     let sent = connection.get_mut().write_all(format!("*{}\r\n{parts}", words.len()).as_bytes());
     let mut lines = connection.lines().map(Result::unwrap);
     let first = lines.next().unwrap_or_else(|| panic!("no answer; sent {sent:?}"));
@@ -35,7 +35,7 @@ fn olric_evicts_across_many_dmaps_and_keeps_a_lock() {
     let service = Service::start("olric");
     let mut own = connect();
     assert_eq!(ask(&mut own, &["DM.PUT", "locks", "one", "held", "NX"]), "+OK");
-    // At least twice its memory limit.
+    // In total, write at least twice Olric's memory limit.
     let each = megabytes().max(540) as usize * 1_000_000 / VALUE_BYTES / CLIENTS;
     let value = "v".repeat(VALUE_BYTES);
     service.step("fill", || {

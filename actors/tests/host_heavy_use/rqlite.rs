@@ -1,4 +1,4 @@
-//! The users' database and the registry.
+//! Tests rqlite under load, as the users' database and as the registry.
 
 use std::io::{Cursor, Seek};
 
@@ -27,7 +27,7 @@ impl Database {
         Request::get(at(self.port), path).header(&self.authorization)
     }
 
-    /// The first result, or the error that the client got.
+    /// Runs the statement, and returns its first result or the error that the client got.
     fn run(&self, path: &str, statement: &str) -> Result<Value, String> {
         let body = json!([statement]).to_string();
         let request = Request::post(at(self.port), path, body.len() as u64, Cursor::new(body));
@@ -115,7 +115,7 @@ fn rqlite_is_indexed_compacted_overloaded_backed_up_and_restored() {
     exercise("rqlite", 4001, megabytes());
 }
 
-/// One of its statements may change 128 MiB at most.
+/// The data is capped at 100 MB, since a statement on the registry may change at most 128 MiB.
 #[test]
 fn so_is_the_registry_with_a_tenth_of_the_data() {
     let _alone = alone();

@@ -1,4 +1,4 @@
-//! One service as an agent starts it, on an address of loopback, with its peaks of memory and threads.
+//! Runs one service as an agent would, on a loopback address, and records its peak memory and thread count.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -32,7 +32,8 @@ pub struct Service {
     watcher: Watcher,
     refusals: Arc<Mutex<Vec<String>>>,
     peaks: Arc<Peaks>,
-    /// Steps that went above a limit. They fail the test only at its end, so that one long run shows them all.
+    /// The steps that exceeded a limit. They fail the test only at its end, so that one long run shows them
+    /// all.
     excesses: Mutex<Vec<String>>,
     _folder: tempfile::TempDir,
 }
@@ -69,7 +70,7 @@ pub fn built(service: &str) -> PathBuf {
     program::built(&module, package, (name == "rqlited", &tags), Path::new(TEMPORARY).join(name))
 }
 
-/// Copies the image's files of the service into the folder, and returns its profile with them.
+/// Copies the service's files from `image/` into `folder`, and returns its profile rewritten to use them.
 fn profile(service: &str, folder: &Path) -> Policy {
     let here = |text: String| text.replace(&format!("/etc/orama/{service}"), folder.to_str().unwrap());
     fs::create_dir(folder).unwrap();
@@ -78,7 +79,7 @@ fn profile(service: &str, folder: &Path) -> Policy {
         fs::write(folder.join(file.file_name()), text.replace("0.0.0.0", &ADDRESS.to_string())).unwrap();
     }
     let text = here(fs::read_to_string(repository().join(format!("policies/{service}.toml"))).unwrap());
-    // Its only peer is itself.
+    // There is no cluster DNS here, and Olric's only peer is itself.
     let text = text.replace("OLRIC_PEERS = \"${name}.orama.internal\"", "OLRIC_PEERS = \"${wg_ip}\"");
     let policy = Policy::parse(service, &text, &Sets::builtin()).unwrap();
     let disk_bytes = Some((megabytes() * 12_000_000).max(1 << 30));
@@ -92,7 +93,8 @@ fn cgroup_base() -> PathBuf {
 }
 
 impl Peaks {
-    /// What the kernel cannot reclaim. Ends with the last other owner.
+    /// Samples the thread count and the memory that the kernel cannot reclaim, until the `Service` is
+    /// dropped.
     fn sample(self: Arc<Self>) {
         while Arc::strong_count(&self) > 1 {
             let status = fs::read_to_string(format!("/proc/{}/status", self.pid.load(Ordering::Relaxed)));
@@ -175,7 +177,7 @@ impl Service {
         assert_eq!(exit, None, "during {what}; see {}", self.log());
     }
 
-    /// Does the work, after which the service must be alive and must have stayed within its limits.
+    /// Runs `work`, and then checks that the service is alive and has stayed within its limits.
     pub fn step<T>(&self, what: &str, work: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let result = work();
@@ -193,7 +195,7 @@ impl Service {
         result
     }
 
-    /// Kills it and starts it again.
+    /// Kills the service and starts it again.
     pub fn restart(&mut self) {
         self.kill();
         self.spawn();

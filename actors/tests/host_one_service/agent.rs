@@ -1,4 +1,4 @@
-//! The agent of one node, as far as it looks after rqlite's members and its replica.
+//! The part of a node's agent that manages rqlite's members and this node's replica.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,10 +14,11 @@ use orama_protocol::statement::Body;
 use super::cluster::Cluster;
 use super::rqlite::is_ready;
 
-/// How long a group may lack quorum before a peers file would be written, and a replica's turn to be promoted.
+/// How long a group may lack quorum before the agent recovers it, and how long each replica's turn to be
+/// promoted lasts.
 pub const AGREE_LIMIT: Duration = Duration::from_secs(10);
 
-/// It ends when it is dropped, as in a power cut.
+/// A running agent. Dropping it stops it at once, as a power cut would.
 pub struct Agent {
     pub facts: Facts,
     pub common: CommonServices,
@@ -26,19 +27,19 @@ pub struct Agent {
     task: actix_rt::task::JoinHandle<()>,
 }
 
-/// With what its volume says.
+/// Starts rqlited on this node, joining as the record on its volume says.
 pub fn launch(cluster: &Cluster, node: u8) {
     cluster.start(node, Seat::of("rqlite", &cluster.volume(node)).joins(|| None).unwrap(), &[]);
 }
 
-/// Waits until it is ready, and marks it as the agent's launcher does.
+/// Waits until rqlited is ready, and records that it has joined, as the agent's launcher does.
 pub async fn ready(cluster: &Cluster, node: u8) {
     cluster.wait(&format!("node {node} ready"), async || is_ready(cluster, node).await).await;
     Seat::of("rqlite", &cluster.volume(node)).set_joined().unwrap();
 }
 
 impl Agent {
-    /// In a cluster of nodes 1 to `nodes`.
+    /// Starts the agent of `node`, in a cluster of nodes 1 to `nodes`.
     pub fn start(cluster: &Rc<Cluster>, node: u8, nodes: u8) -> Self {
         let restarted = Rc::clone(cluster);
         Self::restarting_with(cluster, node, nodes, move || {
@@ -63,7 +64,7 @@ impl Agent {
         agent
     }
 
-    /// Of nodes 1 to `nodes`, these have been removed.
+    /// Tells the agent that the cluster has nodes 1 to `nodes`, of which those in `gone` have been removed.
     pub fn hears(&self, nodes: u8, gone: &[u8]) {
         let member =
             |node| Member { wg_ip: self.cluster.ip(node), node_id: self.cluster.id(node), is_node: true };
@@ -72,7 +73,7 @@ impl Agent {
         self.facts.set_members(others.map(member).collect(), gone.collect());
     }
 
-    /// It still accepts statements, but carries out nothing.
+    /// Stops the agent's loop. The agent still accepts statements, but does not carry them out.
     pub fn stop(&self) {
         self.task.abort();
     }
@@ -85,7 +86,7 @@ impl Agent {
         self.facts.statements().accept(draft("cluster", sequence, body).unwrap()).await.unwrap();
     }
 
-    /// Until the statement has been carried out or refused.
+    /// Waits until the latest statement of this kind has been carried out or refused.
     pub async fn is_done_with<B: Body>(&self) {
         let is_done = async || self.facts.statements().latest::<B>().filter(|latest| latest.done).map(drop);
         self.cluster.wait(&format!("the end of the {} statement", B::KIND), is_done).await;

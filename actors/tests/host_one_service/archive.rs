@@ -1,4 +1,4 @@
-//! The restore of a data folder on a real ext4, which loses its power or runs full.
+//! Tests the restore of a data folder on a real ext4 that loses power or fills up.
 
 use std::cell::Cell;
 use std::fs;
@@ -35,7 +35,8 @@ fn a_power_cut_or_a_full_disk_leaves_all_old_files_or_all_new_ones() {
     disk.free();
     assert!(holds(b'o'));
 
-    // The work asks whether to go on before each write, and last before the switch.
+    // `replace` calls `go_on` before each write and finally before the switch, so this cuts the power at each
+    // step.
     let is_cut_at = |step: u32| {
         let left = Cell::new(step);
         let go_on =

@@ -1,4 +1,4 @@
-//! The nodes of a test, and one service of theirs.
+//! Runs one service on the nodes of a test.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -23,7 +23,7 @@ use super::links::Links;
 
 pub const SECRET: &str = "the cluster's secret";
 pub const TEMPORARY: &str = env!("CARGO_TARGET_TMPDIR");
-/// How long a service may need for anything, on a busy machine.
+/// The time limit for any wait on a service. It allows for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(90);
 const DATA: &str = "/opt/orama/.orama/data";
 
@@ -31,19 +31,19 @@ pub struct Cluster {
     service: &'static str,
     program: PathBuf,
     folder: tempfile::TempDir,
-    /// In which network of loopback, so that tests do not meet.
+    /// The third number of the nodes' addresses. Tests use different ones, so that they do not collide.
     network: u8,
-    /// By the last number of their address.
+    /// The running processes, by the last number of their address.
     running: RefCell<BTreeMap<u8, Child>>,
-    /// None: all share loopback.
+    /// The nodes' separate network links, or `None` if all share loopback.
     links: Option<Rc<Links>>,
     members: RefCell<Vec<u8>>,
-    /// Whether rqlited starts as after its agent has reported the release as finalized.
+    /// Whether rqlited starts as if its agent had already reported the release as finalized.
     pub is_finalized: Cell<bool>,
 }
 
 impl Cluster {
-    /// The names of its nodes are known to this thread and its children only.
+    /// Creates a cluster with its own `/etc/hosts`, which only this thread and its children see.
     pub fn new(service: &'static str, program: PathBuf, network: u8) -> Self {
         // A profile cannot name a folder below /tmp, where the clone may be.
         let folder = tempfile::tempdir_in("/var/tmp").unwrap();
@@ -65,7 +65,8 @@ impl Cluster {
         }
     }
 
-    /// Each node with a link of its own. Nobody has an address before.
+    /// Gives each node its own network link. This changes the nodes' addresses, so call it before starting
+    /// any.
     pub fn apart(mut self, links: Rc<Links>) -> Self {
         self.links = Some(links);
         self
@@ -90,10 +91,10 @@ impl Cluster {
         orama_protocol::node_id(self.ip(node))
     }
 
-    /// Who is in the cluster, as agents write it into the hosts file.
+    /// Writes the cluster's members into the hosts file, as agents do.
     pub fn set_members(&self, members: &[u8]) {
         let line = |node: &u8| format!("{} {}.orama.internal\n", self.ip(*node), self.service);
-        // In place: the file is mounted.
+        // Write in place, since the file is a bind mount and cannot be replaced by a rename.
         fs::write("/etc/hosts", members.iter().map(line).collect::<String>()).unwrap();
         self.members.replace(members.to_vec());
     }
@@ -102,7 +103,7 @@ impl Cluster {
         Variables { node_id: self.id(node), wg_ip: self.ip(node).into(), joins }
     }
 
-    /// What agents call the volume of this node.
+    /// Returns the folder that stands for this node's data volume, and creates it on first use.
     pub fn volume(&self, node: u8) -> PathBuf {
         let volume = self.folder.path().join(node.to_string());
         if !volume.exists() {
@@ -112,7 +113,7 @@ impl Cluster {
         volume
     }
 
-    /// The profile in use, with its data in the folder of this node.
+    /// Returns the shipped profile, rewritten to keep its data in this node's folder.
     pub fn policy(&self, node: u8) -> Policy {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../policies/{}.toml", self.service));
         let data = self.volume(node);
@@ -120,7 +121,7 @@ impl Cluster {
         Policy::parse("profile", &text, &Sets::builtin()).unwrap()
     }
 
-    /// As an agent does.
+    /// Starts the service as an agent would, but without a sandbox. `more` adds environment variables.
     pub fn start(&self, node: u8, joins: Option<JoinAs>, more: &[(&str, &str)]) {
         let (policy, variables) = (self.policy(node), self.variables(node, joins));
         let data = policy.data_dir().unwrap();
@@ -133,7 +134,7 @@ impl Cluster {
         let other = |node: u8| OtherNode { node_id: self.id(node), wg_ip: self.ip(node).into() };
         let replica = Record::load(self.service, &self.volume(node)).unwrap();
         replica.hand_over(&policy, &variables.node_id).unwrap();
-        // A test's own disk has no agent's files.
+        // A `Disk` that a test has mounted here lacks the agent's files, so fall back on the default secret.
         let held = credentials(&self.volume(node)).unwrap_or_else(|_| Credentials::of_cluster(SECRET));
         let common = replica.certify(held.common(others.into_iter().map(other).collect()));
         let command = |arguments: Vec<String>| {
@@ -182,7 +183,7 @@ impl Cluster {
         self.running.borrow().contains_key(&node)
     }
 
-    /// Kills it. Unsynced writes survive; see `Disk::cut_power`.
+    /// Kills the node's process. Unlike with `Disk::cut_power`, unsynced writes survive.
     pub fn cut(&self, node: u8) {
         let mut process = self.running.borrow_mut().remove(&node).expect("it runs");
         process.kill().unwrap();
@@ -195,7 +196,7 @@ impl Cluster {
         process.wait().unwrap();
     }
 
-    /// Asks again until there is an answer.
+    /// Polls `look` until it returns a value, and panics after `PATIENCE`.
     pub async fn wait<T>(&self, what: &str, look: impl AsyncFn() -> Option<T>) -> T {
         let begun = Instant::now();
         loop {

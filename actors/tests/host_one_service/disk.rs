@@ -1,4 +1,4 @@
-//! An ext4 loop disk as the volume of one node, which can lose its power or run full.
+//! An ext4 loop disk that serves as the volume of one node, and that can lose power or fill up.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -18,7 +18,7 @@ nix::ioctl_read!(ext4_shutdown, b'X', 125, u32);
 /// What a power cut keeps of the writes that were not synced. The values are flags of EXT4_IOC_SHUTDOWN.
 #[derive(Clone, Copy, Debug)]
 pub enum Keeps {
-    /// Names and renames but no data, as a few seconds after a write.
+    /// File names and renames survive but data does not, as happens a few seconds after a write.
     Metadata = 1,
     Nothing = 2,
 }
@@ -31,7 +31,8 @@ pub struct Disk<'a> {
 }
 
 impl<'a> Disk<'a> {
-    /// Mounted in the cluster's namespace. The loop device is detached with the last use of the mount.
+    /// Creates a disk and mounts it in the cluster's namespace. The loop device is detached when the mount is
+    /// no longer used.
     pub fn new(cluster: &'a Cluster, node: u8) -> Self {
         let image = NamedTempFile::new_in(TEMPORARY).unwrap();
         image.as_file().set_len(SIZE_BYTES).unwrap();
@@ -42,24 +43,26 @@ impl<'a> Disk<'a> {
     }
 
     fn mount(&self) {
-        // No periodic commit, so that a slow machine does not save what the service has not synced.
+        // Disable periodic commits, so that a slow machine does not save what the service has not synced.
         run(Command::new("mount")
             .args(["-o", "loop,commit=600"])
             .arg(self.image.path())
             .arg(&self.mount_point));
     }
 
-    /// Kills the service and mounts what is left.
+    /// Shuts the file system down, kills the service, and mounts what reached the disk.
     pub fn cut_power(&self, keeps: Keeps) {
         let root = File::open(&self.mount_point).unwrap();
-        // SAFETY: the descriptor is open, and the kernel reads one u32 from a pointer that is valid for the call.
+        // SAFETY: the descriptor is open, and the kernel reads one u32 from a pointer that is valid for the
+        // call.
         unsafe { ext4_shutdown(root.as_raw_fd(), &mut (keeps as u32)) }.unwrap();
         drop(root);
         if self.cluster.is_started(self.node) {
             self.cluster.cut(self.node);
         }
         umount2(&self.mount_point, MntFlags::MNT_DETACH).unwrap();
-        // Another test's child may hold the descriptor for a moment, and with it the loop device. A copy gets a new one.
+        // Another test's child process may briefly hold the descriptor, and with it the loop device. Mounting
+        // a copy of the image gets a new loop device.
         let copy = NamedTempFile::new_in(TEMPORARY).unwrap();
         fs::copy(self.image.path(), copy.path()).unwrap();
         copy.persist(self.image.path()).unwrap();
@@ -71,7 +74,7 @@ impl<'a> Disk<'a> {
     }
 
     pub fn fill(&self, free_bytes: u64) {
-        // Deleted files and delayed allocations give blocks back at the next commit.
+        // Sync first, since deleted files and delayed allocations free their blocks only at the next commit.
         self.sync();
         let mut filler = File::create(self.mount_point.join("filler")).unwrap();
         let error = std::iter::repeat_with(|| filler.write_all(&[0; 1 << 16])).find_map(Result::err).unwrap();

@@ -1,4 +1,5 @@
-//! One node that runs the service gives false answers to `GET /replica`. The others keep their data and their group.
+//! Tests that the other nodes keep their data and their Raft group when one node gives false responses to
+//! `GET /replica`.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -40,7 +41,8 @@ impl Liar {
         liar
     }
 
-    /// An agent has acted on one answer when it asks for the next.
+    /// Waits for this many further polls. An agent polls again only after it has acted on the previous
+    /// response.
     async fn is_asked(&self, cluster: &Cluster, times: usize) {
         let wanted = self.asked.get() + times;
         cluster.wait("polls of the liar", async || (self.asked.get() >= wanted).then_some(())).await;
@@ -52,7 +54,7 @@ fn epoch(cluster: &Cluster, number: u64, source: u8, voters: &[u8]) -> Epoch {
     Epoch { number, source: cluster.id(source), voters, replicas: BTreeSet::new() }
 }
 
-/// From the most advanced replica that there can be.
+/// Returns a report that claims the highest possible log position.
 fn report(epoch: Option<&Epoch>, leader: Option<String>, voters: &[String]) -> Value {
     let position = json!({ "epoch": u64::MAX, "term": u64::MAX, "index": u64::MAX });
     json!({ "open": true, "recovery": epoch, "position": position, "leader": leader, "voters": voters, "synced": true })
@@ -103,7 +105,7 @@ async fn false_voters_start_no_recovery_and_a_false_leader_prevents_none() {
     insert(&cluster, 1, 0..3).await;
     rows(&cluster, 1, 3).await;
     [2, 3].into_iter().for_each(|node| cluster.cut(node));
-    // By these voters the removal of node 3 has ended quorum. In truth node 2 can return.
+    // With these false voters, removing node 3 would end quorum for good. In truth node 2 can return.
     let liar = Liar::at(&cluster, 4, report(None, None, &[cluster.id(3), cluster.id(4)])).await;
     let one = Agent::start(&cluster, 1, 4);
     one.hears(4, &[3]);
@@ -146,7 +148,7 @@ async fn a_removal_that_the_owner_did_not_sign_is_undone() {
     let cluster = Rc::new(rqlite::cluster(94));
     started(&cluster, 2).await;
     insert(&cluster, 1, 0..3).await;
-    // Node 1 is in the epoch of a real recovery, and node 2 in none.
+    // Put node 1 in the epoch of a real recovery, and leave node 2 without an epoch.
     rows(&cluster, 2, 3).await;
     cluster.cut(2);
     let one = Agent::start(&cluster, 1, 2);
@@ -159,7 +161,7 @@ async fn a_removal_that_the_owner_did_not_sign_is_undone() {
     cluster.stop(1);
 
     for (node, former) in [(1, Some(real)), (2, None)] {
-        // As 5761bc7 stored it.
+        // Write the record that older agents stored after following a forged report of their own removal.
         let forged = epoch(&cluster, u64::MAX, 3, &[3]);
         let forged = json!({ "epoch": forged, "removed": true, "rebuilt": 0, "rebuilding": null });
         std::fs::write(record_file(&cluster, node), forged.to_string()).unwrap();

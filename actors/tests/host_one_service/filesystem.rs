@@ -1,4 +1,5 @@
-//! A damaged ext4 on a loop device of the test's own: noticed while it is mounted, and checked before the next mount.
+//! Tests that damage to an ext4 on a private loop device is noticed while it is mounted, and checked before
+//! the next mount.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -24,7 +25,7 @@ fn run(program: &str, arguments: &[&str], path: &Path) -> String {
 }
 
 impl Volume {
-    /// With the files `kept` and `folder/inner`, and not mounted.
+    /// Creates an unmounted file system with the files `kept` and `folder/inner`.
     fn new() -> Self {
         let folder = tempfile::tempdir_in(TEMPORARY).unwrap();
         let (image, root) = (folder.path().join("image"), folder.path().join("root"));

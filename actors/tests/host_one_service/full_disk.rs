@@ -11,7 +11,7 @@ use super::disk::Disk;
 use super::rqlite;
 use super::sql::{Node, ROWS, TABLE, backup, insert};
 
-/// Enough for Raft's log, so that an entry is stored and then cannot be applied.
+/// Enough free space for Raft's log, so that an entry is stored but then cannot be applied.
 const FREE_BYTES: u64 = 512 << 10;
 
 #[actix_rt::test]
@@ -34,7 +34,7 @@ async fn a_replica_misses_nothing_that_was_written_while_its_disk_was_full() {
         ("/db/load", file, 10),
     ] {
         assert!(replica.catches_up().await);
-        // An automatic snapshot could give room back.
+        // Take a snapshot now, since an automatic one could free space after the disk is filled.
         replica.snapshot().await.unwrap();
         disk.fill(FREE_BYTES);
         leader.post(path, body).await.unwrap();
@@ -47,7 +47,8 @@ async fn a_replica_misses_nothing_that_was_written_while_its_disk_was_full() {
     }
 }
 
-/// It fails while it copies the WAL, and with more room while it checkpoints.
+/// The first snapshot fails while it copies the WAL. The second has more room, and fails while it
+/// checkpoints.
 #[actix_rt::test]
 async fn a_snapshot_that_runs_out_of_room_loses_nothing() {
     let cluster = rqlite::cluster(41);
@@ -64,7 +65,7 @@ async fn a_snapshot_that_runs_out_of_room_loses_nothing() {
     }
 }
 
-/// With one more row, and as a restart finds it.
+/// Adds a row, takes a snapshot, restarts the node, and asserts that it has `rows` rows.
 async fn next_snapshot_has(node: Node<'_>, rows: u32) {
     node.execute(&insert(1, 1)).await;
     node.snapshot().await.unwrap();
@@ -78,7 +79,8 @@ async fn next_snapshot_has(node: Node<'_>, rows: u32) {
 async fn a_snapshot_that_fails_before_or_after_its_commit_loses_nothing() {
     let cluster = rqlite::cluster(42);
     let node = Node(&cluster, 1);
-    // Neither a mount point nor a file on another mount can be renamed.
+    // A bind mount makes the snapshot's rename fail, since neither a mount point nor a file on another mount
+    // can be renamed.
     let fail_at = async |path: &Path| {
         node.execute(&insert(10, 100_000)).await;
         mount(Some(path), path, None::<&Path>, MsFlags::MS_BIND, None::<&Path>).unwrap();
@@ -106,7 +108,7 @@ async fn a_snapshot_that_fails_before_or_after_its_commit_loses_nothing() {
 async fn a_request_that_fails_on_every_node_stops_none() {
     let cluster = rqlite::cluster(43);
     let (node, disk) = (Node(&cluster, 1), Disk::new(&cluster, 1));
-    // The profile's limits, scaled to this disk, which is also its /tmp.
+    // These are the profile's limits, scaled down to this disk, which also holds SQLite's temporary files.
     let volume = cluster.volume(1);
     let limits = [
         ("RQLITE_ENTRY_WAL_BYTES", "8000000"),
@@ -119,7 +121,7 @@ async fn a_request_that_fails_on_every_node_stops_none() {
     node.execute("INSERT INTO counted VALUES (9223372036854775807)").await;
     node.execute("VACUUM").await;
     node.snapshot().await.unwrap();
-    // Together above the limit, which is for each entry.
+    // Together these inserts exceed the WAL limit. They succeed because it applies to each entry.
     node.execute(&insert(5000, 1000)).await;
     node.execute(&insert(5000, 1000)).await;
     let copy = format!("VACUUM INTO '{}/copy'", volume.display());
@@ -158,23 +160,23 @@ async fn corruption_stops_a_node_unless_a_rebuild_has_not_cured_it() {
     node.execute(TABLE).await;
     node.execute(&insert(1, 1)).await;
     let mut file = backup(node).await;
-    // The type of the table's root page.
+    // Corrupt the type byte of the table's root page.
     file[4096] = 0xff;
 
-    // In this node's file only.
+    // First corrupt only this node's file. The restart rebuilds it from the log.
     node.execute("PRAGMA shrink_memory").await;
     fs::write(cluster.volume(1).join("rqlite/db.sqlite"), &file).unwrap();
     assert_eq!(node.send("/db/execute", &insert(1, 1)).await, None);
     restart().await;
     assert_eq!(node.value(ROWS).await, 2);
 
-    // In the log, and so on every node.
+    // Then load the corrupt file through the log, so that every node has it and a rebuild cannot cure it.
     node.post("/db/load", file).await.unwrap();
     assert_eq!(node.send("/db/execute", &insert(1, 1)).await, None);
     restart().await;
     assert!(node.send("/db/execute", &insert(1, 1)).await.unwrap().contains("malformed"));
 
-    // A snapshot of this could not be opened.
+    // A database with this schema could not be opened again, so the snapshot must be refused.
     node.execute("PRAGMA writable_schema = ON; UPDATE sqlite_master SET sql = 'CREATE nonsense'").await;
     assert!(node.snapshot().await.is_none());
     restart().await;

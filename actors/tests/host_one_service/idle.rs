@@ -1,4 +1,5 @@
-//! What it costs a node that nobody uses to have its services in common with five others. `cargo xtask bench cluster` reads the lines.
+//! Measures the CPU time and traffic of idle services, on a single node and in a cluster of six.
+//! `cargo xtask bench cluster` parses the output.
 
 use std::fs;
 use std::rc::Rc;
@@ -9,12 +10,12 @@ use super::links::Links;
 use super::{ipfs, olric, rqlite};
 
 const SIX: u8 = 6;
-/// Until they have found each other and rest.
+/// The time that the nodes get to find each other and become idle.
 const SETTLE: Duration = Duration::from_secs(30);
 const MEASURED: Duration = Duration::from_secs(60);
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Processor time and bytes sent since the start, of all nodes together.
+/// Returns the CPU seconds used and the bytes sent since the start, summed over all nodes.
 fn spent(clusters: &[&Cluster], nodes: u8) -> (f64, f64) {
     let (mut seconds, mut bytes) = (0.0, 0.0);
     for node in 1..=nodes {
@@ -31,7 +32,7 @@ fn spent(clusters: &[&Cluster], nodes: u8) -> (f64, f64) {
     (seconds, bytes)
 }
 
-/// Of each node: thousandths of a processor, and bytes a second.
+/// Returns an idle node's average CPU use in thousandths of a core, and the bytes that it sends per second.
 async fn at_rest(clusters: &[&Cluster], nodes: u8) -> (f64, f64) {
     tokio::time::sleep(SETTLE).await;
     let before = spent(clusters, nodes);
@@ -41,7 +42,7 @@ async fn at_rest(clusters: &[&Cluster], nodes: u8) -> (f64, f64) {
     (each(before.0, after.0) * 1000.0, each(before.1, after.1))
 }
 
-/// Each on a thread, which has a network and mounts of its own.
+/// Measures one node and six nodes in parallel, each on a thread with its own network and mounts.
 fn alone_and_of_six(measure: impl AsyncFn(u8) -> (f64, f64) + Sync) {
     std::thread::scope(|scope| {
         for (nodes, which) in [(1, "alone"), (SIX, "of_six")] {

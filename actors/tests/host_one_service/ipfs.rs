@@ -1,4 +1,5 @@
-//! One swarm and one set of pins: what is pinned at one node is kept by three, or by all.
+//! Tests that the nodes form one IPFS swarm with one set of pins. Content that is pinned at one node is kept
+//! by three nodes, or by all.
 
 use std::fs;
 use std::io::Write as _;
@@ -35,7 +36,7 @@ pub async fn post(address: Ipv4Addr, call: &str, body: Option<&str>) -> Option<S
     answer.status().is_success().then_some(text)
 }
 
-/// Of files, and of pins.
+/// Returns the clusters of kubo (files) and ipfs-cluster (pins).
 pub fn clusters(network: u8) -> [Cluster; 2] {
     let package = "github.com/ipfs/kubo/cmd/ipfs";
     let files = cluster("ipfs", "ipfs", package, "osusergo,netgo,nofuse", network);
@@ -51,7 +52,7 @@ pub async fn join([files, pins]: [&Cluster; 2], node: u8, members: &[u8]) {
     pins.start(node, None, &[]);
 }
 
-/// Shortens what is counted in pings.
+/// Shortens the ping interval, and with it the timeouts that ipfs-cluster counts in pings.
 const QUICK: [(&str, &str); 1] = [("CLUSTER_MONITORPINGINTERVAL", "300ms")];
 
 async fn start_files(files: &Cluster, node: u8) {
@@ -96,7 +97,7 @@ async fn a_pin_grows_to_three_copies_and_gets_a_new_one_for_a_node_that_stays_aw
     join(1).await;
     let name = add(&files, 1, "kept by three").await;
     assert_eq!(pin(&pins, 1, &name, "").await["replication_factor_max"], 3);
-    // Each knows the earlier ones, and they do not know it.
+    // Each new node knows the earlier ones, but they were not configured with it.
     for node in [2, 3] {
         join(node).await;
         files.wait("a copy at a new node", async || is_pinned(&files, node, &name).await).await;
@@ -119,7 +120,7 @@ async fn a_cluster_that_pins_everywhere_stays_so_and_converges_after_a_concurren
         join([&files, &pins], node, &[1, 2]).await;
     }
     let name = add(&files, 1, "unpinned and pinned").await;
-    // As earlier releases pinned by default.
+    // Pin on every node, which was the default in earlier releases.
     pin(&pins, 1, &name, "replication=-1").await;
     files.wait("a copy", async || is_pinned(&files, 2, &name).await).await;
 
@@ -146,7 +147,7 @@ async fn a_cluster_that_pins_everywhere_stays_so_and_converges_after_a_concurren
 async fn ipfs_starts_after_a_power_cut_in_its_first_start_and_from_an_unfinished_init() {
     let [files, _] = clusters(35);
     let disk = Disk::new(&files, 1);
-    // As far as the `init` of earlier releases got.
+    // Leave an empty `config`, as an interrupted `init` of an earlier release could.
     let data = files.policy(1).data_dir().unwrap().clone();
     fs::create_dir_all(&data).unwrap();
     fs::write(data.join("config"), "").unwrap();
@@ -177,7 +178,7 @@ async fn ipfs_and_its_cluster_are_not_ready_while_they_cannot_serve() {
     let [files, pins] = clusters(79);
     for (cluster, port, path) in [(&files, 5001, "/api/v0/add"), (&pins, 9094, "/add")] {
         cluster.set_members(&[1]);
-        // For two uploads at once.
+        // This memory limit allows two uploads at once, so three stalled ones block all others.
         cluster.start(1, None, &[("GOMEMLIMIT", "64MiB")]);
         probe_says(cluster, None).await;
         let stall = |_| {
@@ -198,7 +199,8 @@ async fn ipfs_and_its_cluster_are_not_ready_while_they_cannot_serve() {
     probe_says(&pins, None).await;
 }
 
-/// Otherwise the profile would relabel a repository of another format, or one that another release cannot open.
+/// If the profile's files differed from those of `ipfs init`, it would relabel a repository of another
+/// format, or write one that another release cannot open.
 #[test]
 fn the_ipfs_profile_writes_what_init_writes() {
     let [files, _] = clusters(37);

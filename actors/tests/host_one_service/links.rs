@@ -1,4 +1,5 @@
-//! A network in which each node has a link of its own, so that one can be cut, also in one direction only, and its traffic counted.
+//! A network in which each node has its own link. A link can be cut in one or both directions, and its
+//! traffic can be counted.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -9,14 +10,14 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
 const IP: &str = "/sbin/ip";
-/// Of nobody: what is sent there is lost without a word.
+/// A MAC address that no interface has, so that frames sent to it are silently lost.
 const NOWHERE: &str = "02:00:00:00:00:ff";
-/// This test's own place in the network.
+/// The last number of the test's own address in the network.
 const TEST: u8 = 254;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Cut {
-    /// What it says is lost, and it hears the others.
+    /// The node's outgoing packets are lost, but it still receives the others'.
     Outwards,
     Both,
 }
@@ -27,7 +28,8 @@ pub struct Links {
 }
 
 impl Links {
-    /// For nodes 1 to `nodes`, known to this thread and its children only, like its mounts.
+    /// Creates the links of nodes 1 to `nodes`. Like the mounts, they are visible only to this thread and its
+    /// children.
     pub fn new(network: u8, nodes: u8) -> Self {
         fs::create_dir_all("/run/netns").unwrap();
         mount(Some("netns"), "/run/netns", Some("tmpfs"), MsFlags::empty(), None::<&Path>).unwrap();
@@ -52,7 +54,7 @@ impl Links {
         Ipv4Addr::new(10, 80, self.network, node)
     }
 
-    /// A program at this node.
+    /// Returns a command that runs `program` in this node's network namespace.
     pub fn command(node: u8, program: &Path) -> Command {
         let mut command = Command::new(IP);
         command.args(["netns", "exec", &name(node)]).arg(program);

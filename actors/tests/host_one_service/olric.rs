@@ -1,4 +1,5 @@
-//! One cache: what is put at one node is got at all, and outlives any of them.
+//! Tests that the nodes form one Olric cache. A value that is put at one node can be read at all, and
+//! survives the loss of any one.
 
 #[path = "../host_clients/session.rs"]
 mod session;
@@ -12,7 +13,7 @@ use std::time::Duration;
 use super::cluster::{Cluster, TEMPORARY};
 use super::program;
 
-/// First line of the answer, or two for a value.
+/// Sends a command, and returns the value from the response, or else its first line.
 fn ask(cluster: &Cluster, node: u8, command: &str) -> Option<String> {
     let address = (cluster.ip(node), 3320).into();
     let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok()?;
@@ -28,7 +29,7 @@ fn start(cluster: &Cluster, node: u8) {
 }
 
 fn start_with(cluster: &Cluster, node: u8, more: &[(&str, &str)]) {
-    // As on a node, but at an address instead of an interface.
+    // Use the image's configuration, but bind to an address instead of the mesh interface.
     let ip = format!("bindAddr: {}", cluster.ip(node));
     let image = Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/olric/olric.yaml");
     let text = fs::read_to_string(image).unwrap().replace("bindAddr: 0.0.0.0", &ip);
@@ -63,7 +64,7 @@ pub async fn begin(cluster: &Cluster, nodes: u8) {
 async fn one_cache_keeps_each_value_twice_and_heals_by_itself() {
     let cluster = cluster(2);
     let members = async |node: u8, wanted: usize| members(&cluster, node, wanted).await;
-    // Two that do not know of each other, until they are told.
+    // Start two nodes that do not know of each other until the hosts file lists both.
     cluster.set_members(&[1]);
     start(&cluster, 1);
     members(1, 1).await;
@@ -118,7 +119,7 @@ async fn a_conditional_put_keeps_its_expiry_and_a_malformed_one_ends_nothing() {
 async fn a_deleted_key_does_not_return_with_an_older_value() {
     let cluster = alone(71, &[]).await;
     let ask = |command: &str| ask(&cluster, 1, command).expect("an answer");
-    // The second does not fit into the table of the first.
+    // The second value does not fit in the storage table that holds the first, so the key is in two tables.
     for letter in ["a", "b"] {
         assert_eq!(ask(&format!("DM.PUT test key {}", letter.repeat(300_000))), "+OK");
     }

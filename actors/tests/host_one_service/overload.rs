@@ -1,4 +1,4 @@
-//! Requests that rqlite cannot afford. `host_heavy_use` has the same at full size.
+//! Tests requests that exceed rqlite's disk or memory limits. `host_heavy_use` does the same at full size.
 
 use super::rqlite::cluster;
 use super::sql::{Node, ROWS, TABLE, insert};

@@ -16,7 +16,8 @@ async fn has_after_cut(node: Node<'_>, disk: &Disk<'_>, keeps: Keeps, rows: u32)
     assert_eq!(node.value("PRAGMA integrity_check").await, "ok");
 }
 
-/// Two entries, so that a snapshot truncates the log behind the first.
+/// Adds the rows in two Raft entries, so that a snapshot, which keeps one trailing entry, truncates the
+/// first.
 async fn add_100_rows(node: Node<'_>) {
     node.execute(&insert(99, 2000)).await;
     node.execute(&insert(1, 2000)).await;
@@ -91,7 +92,7 @@ async fn rqlite_keeps_what_it_recovered_with_a_peers_file() {
     let data = cluster.volume(1).join("rqlite");
     let peers = json!([{ "id": cluster.id(1), "address": format!("{}:4002", cluster.ip(1)) }]);
     fs::write(data.join("raft/peers.json"), peers.to_string()).unwrap();
-    // As an interrupted recovery leaves them: with the log applied.
+    // An interrupted recovery leaves these files behind, with the log already applied.
     for suffix in ["", "-wal"] {
         fs::copy(data.join(format!("db.sqlite{suffix}")), data.join(format!("recovery.db{suffix}"))).unwrap();
     }
@@ -120,7 +121,7 @@ async fn ipfs_keeps_a_pinned_file_and_its_cluster_the_pin() {
     start().await;
     for keeps in [Keeps::Metadata, Keeps::Nothing] {
         disks[0].sync();
-        // Several blocks, all different.
+        // The content spans several blocks, all different.
         let content: String = (0..50_000).map(|line| format!("{keeps:?} {line}\n")).collect();
         let part = format!(
             "--part\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\n\r\n{content}\r\n--part--\r\n"

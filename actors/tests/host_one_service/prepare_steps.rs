@@ -1,4 +1,5 @@
-//! The record of prepare steps on a disk that loses power or runs full. The tests write what a step would.
+//! Tests the record of prepare steps on a disk that loses power or fills up. The tests write the files that a
+//! step would.
 
 use std::fs::{self, File};
 use std::path::PathBuf;
@@ -30,7 +31,7 @@ impl Service<'_> {
         self.record = self.record.clone().after_reboot();
     }
 
-    /// Does what precedes a start, and returns whether the step must run.
+    /// Runs the checks that precede a start, and returns whether the step must run.
     fn is_due(&self) -> bool {
         self.record.recover().unwrap();
         fs::create_dir_all(&self.data).unwrap();
@@ -43,7 +44,7 @@ impl Service<'_> {
 }
 
 fn check(test: impl FnOnce(&mut Service<'_>) + Send) {
-    // A thread can have only one cluster, because each changes its mounts.
+    // Use a new thread, because a cluster changes its thread's mounts and so each thread can have only one.
     std::thread::scope(|scope| drop(scope.spawn(|| check_in_this_thread(test))));
 }
 

@@ -26,7 +26,7 @@ pub async fn started(cluster: &Cluster, nodes: u8) {
     write(cluster, 1, TABLE).await;
 }
 
-/// One request for each, which may be repeated.
+/// Inserts each number with its own request, which is safe to repeat.
 pub async fn insert(cluster: &Cluster, node: u8, numbers: std::ops::Range<u32>) {
     for number in numbers {
         write(cluster, node, &format!("INSERT OR REPLACE INTO met VALUES ({number})")).await;
@@ -38,7 +38,8 @@ pub fn statement(cluster: &Cluster, lost: &[u8], epoch: Epoch) -> Recovery {
     Recovery { remove, restart: [("rqlite".to_owned(), epoch)].into() }
 }
 
-/// As the CLI makes it, once these survivors are running and have noticed that there is no leader.
+/// Plans a recovery as the CLI does, once `running` survivors are up and have noticed that there is no
+/// leader.
 pub async fn plan(cluster: &Cluster, agent: &Agent, lost: &[u8], running: usize) -> Epoch {
     let lost: BTreeSet<String> = lost.iter().map(|node| cluster.id(*node)).collect();
     let planned = async || {
@@ -72,7 +73,8 @@ async fn removed_voters_that_return_change_nothing_and_a_survivor_that_was_off_c
     ready(&cluster, 1).await;
     insert(&cluster, 1, 10..60).await;
 
-    // They are a majority of the former voters, and with the node that was off they get a longer log in a later term.
+    // The removed nodes are a majority of the former voters. Together with node 2, which was off, they build
+    // a longer log in a later term.
     [2, 3, 4, 5].into_iter().for_each(|node| launch(&cluster, node));
     for round in 0..3 {
         insert(&cluster, 3, 1000 + 30 * round..1030 + 30 * round).await;
@@ -126,12 +128,13 @@ async fn nothing_is_recovered_while_quorum_exists_or_can_return() {
     assert!(one.common.would_lose_quorum(&cluster.id(2)).await.is_some());
     assert_eq!(one.common.would_lose_quorum(&cluster.id(3)).await, None);
 
-    // One of three is removed while another is only off.
+    // One of the three nodes is removed while another is only powered off.
     cluster.cut(2);
     let has_no_leader = async || one.group().await.leader().is_none().then_some(());
     cluster.wait("a database without a leader", has_no_leader).await;
     one.hears(3, &[3]);
-    // The agent polls at most every two seconds, so these rounds include its attempt after the limit.
+    // The agent polls at most every two seconds, so this many requests outlast `AGREE_LIMIT` and include its
+    // attempt to recover.
     rqlite::drop_requests(cluster.ip(2), "/", AGREE_LIMIT.as_secs() as usize + 1).await;
     let group = one.group().await;
     assert_eq!((&group.epoch, group.voters().len()), (&None, 3), "{group:?}");
@@ -183,7 +186,7 @@ async fn a_recovery_survives_power_cuts_and_the_loss_of_its_source() {
     disk.cut_power(Keeps::Nothing);
     launch(cluster, 2);
 
-    // Then instead of its restart, and ever later while it starts.
+    // Then it loses power in place of the restart, and again at ever later moments while rqlited starts.
     let restart_fails = async |two: Agent| {
         two.is_done_with::<Recovery>().await;
         drop(two);
@@ -210,7 +213,8 @@ async fn a_recovery_survives_power_cuts_and_the_loss_of_its_source() {
     rows(cluster, 2, 26).await;
 }
 
-/// By id, the node that is leaving comes before the dead one; without it the dead one would be half of the voters.
+/// The leaving node sorts before the dead one by id. If it were removed first, the dead one would be half of
+/// the voters and quorum would be lost.
 #[actix_rt::test]
 async fn a_dead_voter_is_removed_before_one_that_is_leaving() {
     let cluster = Rc::new(rqlite::cluster(54));

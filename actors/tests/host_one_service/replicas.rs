@@ -1,4 +1,5 @@
-//! Replicas stay equal whatever a client sends, one that is not is found, and it is rebuilt from a good one.
+//! Tests that replicas stay equal whatever a client sends, and that one that differs is detected and rebuilt
+//! from a good one.
 
 use std::fs;
 use std::rc::Rc;
@@ -14,7 +15,7 @@ use super::disk::Disk;
 use super::rqlite::{self, begin, get_json, leader, write};
 use super::sql::{Node, ROWS, TABLE, insert};
 
-/// The digest of a new comparison, once each of these nodes has it.
+/// Starts a comparison of the replicas, and returns the digest that each of these nodes computes for it.
 async fn digests(cluster: &Cluster, nodes: &[u8]) -> Vec<Value> {
     let latest = async |node: u8| {
         let replica = get_json(cluster.ip(node), "/replica").await?;
@@ -55,7 +56,7 @@ async fn a_write_has_the_same_outcome_on_a_replica_that_applies_it_later_or_afte
         .await;
     leader.execute(TABLE).await;
     assert!(replica.catches_up().await);
-    // So that it never applies the PRAGMAs again.
+    // After this snapshot, a restarted replica does not replay the PRAGMAs.
     replica.snapshot().await.unwrap();
     cluster.cut(2);
 
@@ -71,7 +72,7 @@ async fn a_write_has_the_same_outcome_on_a_replica_that_applies_it_later_or_afte
         let answer = leader.send(path, statement).await.unwrap();
         assert!(!answer.contains("error"), "{statement}: {answer}");
     }
-    // Some of these end in time and some do not, but the same ones on both nodes.
+    // Some of these inserts time out and some do not, but the same ones must do so on both nodes.
     let mut timeouts = 0;
     for rows in (1..=40).map(|step| step * 100) {
         let answer = leader.send("/db/execute?db_timeout=2ms&transaction", &insert(rows, 1)).await.unwrap();
@@ -85,7 +86,7 @@ async fn a_write_has_the_same_outcome_on_a_replica_that_applies_it_later_or_afte
     replica.start(&[]).await;
     let equal = digests(&cluster, &[1, 2]).await;
     assert_eq!(equal[0], equal[1]);
-    // The leader, too, applies its log again.
+    // The leader must also get the same data when it replays its log.
     cluster.cut(1);
     leader.start(&[]).await;
     assert_eq!(digests(&cluster, &[1]).await[0], equal[0]);
@@ -102,7 +103,7 @@ async fn a_replica_that_starts_is_ready_only_when_it_has_applied_the_log() {
     leader.start(&[]).await;
     replica.start(&[]).await;
     leader.execute(TABLE).await;
-    // Meanwhile the leader backs off, so its heartbeats reach the replica long before its entries.
+    // While the replica is down the leader backs off, so its heartbeats later arrive long before its entries.
     cluster.stop(2);
     let slow = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 1000000) \
                 INSERT INTO kept SELECT max(i) FROM n";
@@ -110,7 +111,7 @@ async fn a_replica_that_starts_is_ready_only_when_it_has_applied_the_log() {
         leader.execute(slow).await;
     }
     cluster.start(2, Some(JoinAs::Replica), &[]);
-    // One request that is still waiting when the first entries arrive.
+    // Use one long request, so that it is still waiting when the first entries arrive.
     let url = format!("http://{}:4001/readyz?sync&timeout=60s", cluster.ip(2));
     let is_ready = async || {
         let answer = rqlite::client().get(&url).timeout(Duration::from_secs(70)).send().await;
@@ -120,7 +121,8 @@ async fn a_replica_that_starts_is_ready_only_when_it_has_applied_the_log() {
     assert_eq!(replica.value(ROWS).await, WRITES);
 }
 
-/// Changes the snapshot of a node that is stopped, as the previous release did in a power cut.
+/// Stops the node, corrupts its snapshot as a power cut could under the previous release, and starts it
+/// again.
 async fn damage(cluster: &Cluster, node: u8, change: impl Fn(&mut Vec<u8>)) {
     cluster.wait("a snapshot", async || Node(cluster, node).snapshot().await).await;
     cluster.stop(node);
@@ -142,7 +144,7 @@ fn rebuild(cluster: &Cluster, node: u8) -> Rebuild {
     }
 }
 
-/// Until the node has been compared with both others.
+/// Waits until all three replicas have been compared and `node` has the `wanted` verdict.
 async fn has_verdict(cluster: &Cluster, agent: &Agent, node: u8, wanted: Verdict) -> Group {
     let judged = async || {
         let group = agent.group().await;
@@ -216,14 +218,14 @@ async fn a_damaged_replica_is_rebuilt_also_if_it_leads_or_cannot_start() {
     write(&cluster, 1, &insert(100, 1000)).await;
     assert!(Node(&cluster, 2).catches_up().await);
     let agents = [1, 2].map(|node| Agent::start(&cluster, node, 2));
-    // The type of a page of rows.
+    // Corrupt the type byte of a page of rows.
     damage(&cluster, 2, |bytes| bytes[4 * 4096] = 0xff).await;
     agents[1].raises("replica of rqlite is damaged").await;
     agents[0].accept(1, &Rebuild { trust_leader: true, ..rebuild(&cluster, 1) }).await;
     agents[0].is_done_with::<Rebuild>().await;
     assert!(agents[0].has_alarm("cannot rebuild rqlite"), "it has the only good copy");
 
-    // A leader that stops hands over to the other node.
+    // Make the damaged node the leader by restarting node 1, which hands over its leadership when it stops.
     let is_leader = async || {
         let current = leader(&cluster, 2).await?;
         if current == 1 {
@@ -240,7 +242,8 @@ async fn a_damaged_replica_is_rebuilt_also_if_it_leads_or_cannot_start() {
     ready(&cluster, 2).await;
     assert_eq!(Node(&cluster, 2).value("SELECT sum(length(content)) FROM kept").await, 100_000);
 
-    // A replica without a vote, whose agent does not promote it, and whose snapshot is empty.
+    // Add a non-voting replica whose agent does not promote it, and truncate its snapshot so that it cannot
+    // start.
     cluster.set_members(&[1, 2, 3]);
     Node(&cluster, 3).start(&[]).await;
     ready(&cluster, 3).await;
@@ -266,7 +269,8 @@ async fn a_database_that_has_filled_its_disk_accepts_a_delete_and_then_writes_ag
     node.execute(TABLE).await;
     node.execute(&insert(80, 100_000)).await;
     node.snapshot().await.unwrap();
-    // What a real volume reserves for the agent, which writes the service's private files.
+    // This file stands for the space that a real volume reserves for the agent to write the service's private
+    // files.
     let for_root = cluster.volume(1).join("for-root");
     fs::write(&for_root, [0; 64 << 10]).unwrap();
     disk.fill(256 << 10);

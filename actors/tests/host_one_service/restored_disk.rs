@@ -40,7 +40,7 @@ fn restore(cluster: &Cluster, node: u8) {
     std::fs::rename(snapshot, volume).unwrap();
 }
 
-/// Waits until this index of the node's status has reached its commit index.
+/// Waits until the field `index` of the node's Raft status has reached its commit index.
 async fn has_saved(cluster: &Cluster, node: u8, index: &str) {
     let is_saved = async || {
         let raft = &get_json(cluster.ip(node), "/status").await?["store"]["raft"];
@@ -87,7 +87,7 @@ async fn boot(cluster: &Cluster, nodes: &[u8]) {
     }
 }
 
-/// The intact node is among the first two that return.
+/// Asserts that no row is lost if the intact node is among the first two that return.
 async fn no_row_is_lost(order: [u8; 3], network: u8) {
     let cluster = &Rc::new(rqlite::cluster(network));
     let _disk = outage(cluster, 0).await;
@@ -169,7 +169,8 @@ async fn neither_side_of_a_fork_replaces_the_other_until_the_owner_rebuilds_one(
     agents[0].accept(1, &Rebuild { node, service: "rqlite".into(), trust_leader: false, begin_before }).await;
     rows(cluster, INTACT, 4).await;
     cluster.wait("no fork", async || (!agents[0].has_alarm(FORKED)).then_some(())).await;
-    // With its higher term, the discarded side would be the source of a later recovery.
+    // The discarded side must be deleted, since with its higher term it would be the source of a later
+    // recovery.
     let aside = cluster.volume(INTACT).join("rqlite/raft/aside");
     cluster.wait("the deletion of the discarded side", async || (!aside.exists()).then_some(())).await;
 }
@@ -261,7 +262,8 @@ async fn a_restored_node_votes_for_no_candidate_that_lacks_what_it_has_heard_of(
     [1, RESTORED, 3].into_iter().for_each(|node| cluster.stop(node));
     restore(cluster, RESTORED);
 
-    // Two of five nodes elect nobody, but the intact one asks the restored one for its vote.
+    // Two of five nodes cannot elect a leader, but the intact node's vote request shows the restored one how
+    // far the log goes.
     launch(cluster, RESTORED);
     cluster.wait("an open replica", async || reports(cluster, RESTORED, "open").await).await;
     launch(cluster, 3);

@@ -1,4 +1,5 @@
-//! A node's secrets on a real ext4, which loses its power or runs full, and real services that get new ones.
+//! Tests a node's secrets on a real ext4 that loses power or fills up, and real services that get new
+//! secrets.
 
 use std::fs;
 use std::path::PathBuf;
@@ -39,7 +40,7 @@ fn a_power_cut_or_a_full_disk_leaves_the_old_secrets_or_the_new() {
     for (keyring, after) in steps {
         let before = held();
         disk.fill(0);
-        // The filler's last write leaves a few blocks.
+        // The filler's last write leaves a few blocks free, so fill those too.
         let mut crumbs = 0..;
         while fs::write(root.join(format!("crumb{}", crumbs.next().unwrap())), [0; 4096]).is_ok() {
             disk.sync();

@@ -1,4 +1,4 @@
-//! One database, whoever comes first and whoever goes.
+//! Tests that the nodes form one rqlite database, in whatever order they start and leave.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -16,10 +16,10 @@ use super::links::{Cut, Links};
 use super::program;
 
 const JOINS: Option<JoinAs> = Some(JoinAs::Voter);
-/// Alone, or with the data that it has.
+/// Starts without joining: the node bootstraps alone, or resumes with the data that it has.
 const GOES_ON: Option<JoinAs> = None;
 
-/// Built once for all tests.
+/// The path of rqlited, which is built once for all tests.
 static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
     let module = Path::new(env!("CARGO_MANIFEST_DIR")).join("../services/rqlite");
     let tags = "osusergo,netgo,sqlite_omit_load_extension";
@@ -63,7 +63,8 @@ async fn both_run(cluster: &Cluster) {
     }
 }
 
-/// Nothing also if the node exits while it answers: the connection then closes after a part of the body.
+/// Gets a JSON response. It also returns `None` for a truncated body, since the node may exit while it
+/// responds.
 pub async fn get_json(address: Ipv4Addr, path: &str) -> Option<serde_json::Value> {
     match serde_json::from_str(&get(address, path).await?) {
         Err(error) if error.is_eof() => None,
@@ -71,12 +72,12 @@ pub async fn get_json(address: Ipv4Addr, path: &str) -> Option<serde_json::Value
     }
 }
 
-/// What the profile asks.
+/// Runs the same readiness probe as the profile.
 pub async fn is_ready(cluster: &Cluster, node: u8) -> Option<()> {
     get(cluster.ip(node), "/readyz?sync&timeout=1s").await.map(drop)
 }
 
-/// All at the same moment, as when a release brings the service to nodes that have none.
+/// Starts all nodes at once, as when a release adds the service, and waits until they are ready.
 pub async fn begin(cluster: &Cluster, nodes: u8) {
     cluster.set_members(&(1..=nodes).collect::<Vec<_>>());
     for node in 1..=nodes {
@@ -96,7 +97,7 @@ pub async fn write(cluster: &Cluster, node: u8, statement: &str) {
     let body = serde_json::json!([statement]);
     cluster
         .wait(statement, async || {
-            // A node that passes it on waits no longer for a leader that may just have died.
+            // The short timeout keeps a forwarding node from waiting long for a leader that has just died.
             let url = format!("http://{}:4001/db/execute?timeout=1s", cluster.ip(node));
             let mut answer = client().post(url).send_json(&body).await.ok()?;
             let text = String::from_utf8(answer.body().await.ok()?.to_vec()).ok()?;
@@ -114,7 +115,7 @@ pub async fn rows(cluster: &Cluster, node: u8, wanted: usize) {
         .await;
 }
 
-/// The agent of one node, as far as it takes others out of the database.
+/// Starts the part of a node's agent that manages the database's members.
 fn agent(cluster: &Rc<Cluster>, node: u8, agree_limit: Duration) -> Facts {
     let (facts, common) = common(cluster, node);
     let restarted = Rc::clone(cluster);
@@ -130,13 +131,14 @@ fn member(cluster: &Cluster, node: u8) -> Member {
     Member { wg_ip: cluster.ip(node), node_id: cluster.id(node), is_node: true }
 }
 
-/// What a node does that hears that data begins with it.
+/// Returns how a node joins after it was told to bootstrap the replicated state. `None` means that it does
+/// bootstrap.
 fn told_to_begin(cluster: &Cluster, node: u8, others: &[u8]) -> Option<JoinAs> {
     let (facts, volume) = (Facts::default(), cluster.volume(node));
     facts.set_identity(Identity { node_id: cluster.id(node), wg_ip: cluster.ip(node), first: Some(true) });
     facts.set_members(others.iter().map(|other| member(cluster, *other)).collect(), Default::default());
     let policy = cluster.policy(node);
-    // As from the thread that starts services.
+    // The call blocks, so run it on its own thread, as the agent's launch thread does.
     std::thread::scope(|scope| scope.spawn(|| seat::told(&policy, &facts, &volume)).join().unwrap())
 }
 
@@ -168,7 +170,7 @@ async fn a_member_of_the_mesh_needs_the_password_for_sql_and_the_key_for_raft() 
 async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     let cluster = Rc::new(cluster(1));
     cluster.set_members(&[1, 2, 3]);
-    // Those that join are first, and begin nothing.
+    // The joining nodes start first, and must not bootstrap a database.
     cluster.start(2, JOINS, &[]);
     cluster.start(3, JOINS, &[]);
     both_run(&cluster).await;
@@ -180,7 +182,7 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     for node in [1, 2, 3] {
         cluster.wait("a database that is ready", async || is_ready(&cluster, node).await).await;
     }
-    // The next in turn, when the first has left and the others have its data.
+    // A node that is told to bootstrap after the first has left must join instead, if the others have data.
     assert_eq!(told_to_begin(&cluster, 4, &[2, 3]), JOINS);
     assert_eq!(told_to_begin(&cluster, 4, &[5]), GOES_ON);
     write(&cluster, 3, "CREATE TABLE met (number INTEGER PRIMARY KEY)").await;
@@ -189,7 +191,7 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
         rows(&cluster, node, 1).await;
     }
 
-    // All lose their power, and come back without being told whom to join.
+    // All nodes lose power, and restart without being told to join.
     for node in [1, 2, 3] {
         cluster.cut(node);
     }
@@ -198,7 +200,7 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     }
     write(&cluster, 1, "INSERT INTO met VALUES (2)").await;
 
-    // One is gone for good: the others agree on it, and count on.
+    // Node 1 is gone for good. The others remove it from the voters and keep accepting writes.
     cluster.cut(1);
     let [two, three] = [2, 3].map(|node| agent(&cluster, node, Duration::from_secs(3)));
     let gone = |nodes: &[u8]| nodes.iter().map(|node| (cluster.id(*node), Departure::Gone)).collect();
@@ -212,9 +214,9 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     write(&cluster, 2, "INSERT INTO met VALUES (3)").await;
     rows(&cluster, 3, 3).await;
 
-    // Of two the other is gone: alone it could decide nothing for ever.
+    // Node 2 goes too. As one of two voters, node 3 would never regain quorum without a recovery.
     cluster.cut(2);
-    // While it still leads, it could let the other go.
+    // Wait until node 3 has no leader, since as the leader it could still remove node 2 without a recovery.
     cluster
         .wait("a database without a leader", async || {
             get(cluster.ip(3), "/readyz?timeout=1s").await.is_none().then_some(())
@@ -231,18 +233,18 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     );
     assert!(two.node().alarms.is_empty());
 
-    // A new one joins what is left, with the certificate of the epoch that its agent learns.
+    // A new node joins the recovered group, using the certificate of the epoch that its agent learns.
     cluster.set_members(&[3, 4]);
     cluster.start(4, Seat::of("rqlite", &cluster.volume(4)).joins(|| JOINS).unwrap(), &[]);
     agent(&cluster, 4, Duration::from_secs(3)).set_members(vec![member(&cluster, 3)], Default::default());
     cluster.wait("a newcomer that is ready", async || is_ready(&cluster, 4).await).await;
     rows(&cluster, 4, 4).await;
 
-    // It leaves again, and the one that stays needs nobody's consent.
+    // The new node leaves and removes itself, so node 3 keeps quorum alone.
     common(&cluster, 4).1.let_go_of_this_node().await;
     cluster.cut(4);
     write(&cluster, 3, "INSERT INTO met VALUES (5)").await;
-    // The last one has nobody to leave to.
+    // The last node has no other to hand over to, and keeps its data.
     common(&cluster, 3).1.let_go_of_this_node().await;
     rows(&cluster, 3, 5).await;
 }
@@ -252,7 +254,7 @@ async fn five_decide_and_a_copy_takes_the_place_of_who_leaves() {
     let cluster = Rc::new(cluster(5));
     let nodes: Vec<u8> = (1..=8).collect();
     cluster.set_members(&nodes);
-    // All at once: the fifth saw enough others, and has a copy although it should decide.
+    // All nodes start at once. The fifth saw enough others and joins as a non-voter, although it should vote.
     for node in &nodes {
         let joins = match node {
             1 => GOES_ON,
@@ -278,7 +280,7 @@ async fn five_decide_and_a_copy_takes_the_place_of_who_leaves() {
         cluster.wait("those that should decide", wanted).await;
     };
     decided_by(&[1, 2, 3, 4]).await;
-    // Longer than a database needs to start again.
+    // Each replica's turn to be promoted must be longer than a restart of the database takes.
     let turn = Duration::from_secs(20);
     let agents: Vec<Facts> = nodes.iter().map(|node| agent(&cluster, *node, turn)).collect();
     let tell = |gone: &[u8]| {
@@ -294,13 +296,13 @@ async fn five_decide_and_a_copy_takes_the_place_of_who_leaves() {
     write(&cluster, 7, "CREATE TABLE met (number INTEGER PRIMARY KEY)").await;
     rows(&cluster, 6, 0).await;
 
-    // One of them is gone for good, and the first copy is switched off: the next takes the place, and only that one.
+    // Voter 2 is gone for good and the first non-voter, node 6, is off. Node 7 is promoted, and only node 7.
     cluster.cut(2);
     cluster.cut(6);
     tell(&[2]);
     decided_by(&[1, 3, 4, 5, 7]).await;
     ready(7).await;
-    // They are five again, and two of them may fail.
+    // There are five voters again, so two of them may fail.
     cluster.cut(4);
     cluster.cut(3);
     write(&cluster, 7, "INSERT INTO met VALUES (1)").await;
@@ -310,7 +312,8 @@ async fn five_decide_and_a_copy_takes_the_place_of_who_leaves() {
     assert_eq!(decide(1).await.unwrap(), [1, 3, 4, 5, 7]);
 }
 
-/// One is dead and has left, and another leaves before anybody has taken the first one out: without both the third could decide nothing.
+/// One node is dead and has departed, and another leaves before the first was removed from the group. The
+/// third keeps quorum only if the leaving node removes both.
 async fn leaves_after_another(network: u8, leads: bool) {
     let cluster = Rc::new(cluster(network));
     cluster.set_members(&[1, 2, 3]);
@@ -343,7 +346,7 @@ async fn another_node_that_leaves_takes_along_who_left_before() {
     leaves_after_another(7, false).await;
 }
 
-/// A release brought the service while the node with which it was to begin was dead, and that one never comes back.
+/// A release added the service while the node that was to bootstrap it was dead, and that node never returns.
 #[actix_rt::test]
 async fn the_next_in_turn_begins_what_nobody_has() {
     let cluster = Rc::new(cluster(8));
@@ -357,7 +360,7 @@ async fn the_next_in_turn_begins_what_nobody_has() {
     two.set_members(vec![member(&cluster, 3), member(&cluster, 4)], Default::default());
     three.set_members(vec![member(&cluster, 2), member(&cluster, 4)], Default::default());
     two.set_first();
-    // It asks a second time only if it has decided to wait.
+    // Node 2 asks node 4 a second time only if it has decided to wait instead of bootstrapping.
     drop_requests(cluster.ip(4), "/nodes", 2).await;
     assert!(is_ready(&cluster, 2).await.is_none(), "one that does not answer may have it");
     two.set_members(vec![member(&cluster, 3)], Default::default());
@@ -368,7 +371,7 @@ async fn the_next_in_turn_begins_what_nobody_has() {
     rows(&cluster, 2, 0).await;
 }
 
-/// Who leads, as this node knows it.
+/// Returns the leader according to the node `asked`.
 pub async fn leader(cluster: &Cluster, asked: u8) -> Option<u8> {
     let nodes = get_json(cluster.ip(asked), "/nodes?timeout=1s").await?;
     let leads = |id: &str| nodes[id]["leader"] == true;
@@ -377,7 +380,8 @@ pub async fn leader(cluster: &Cluster, asked: u8) -> Option<u8> {
 
 const FIVE: u8 = 5;
 
-/// A client writes at a node that stays. `cargo xtask bench cluster` wants more leaders killed, and reads the last line.
+/// A client writes at a surviving node while leaders fail. `cargo xtask bench cluster` raises the number of
+/// failures with `ORAMA_LEADERS`, and parses the last line.
 #[actix_rt::test]
 async fn no_write_that_was_acknowledged_is_lost_with_a_leader() {
     let kills = std::env::var("ORAMA_LEADERS").map_or(3, |text| text.parse().expect("a number of leaders"));
@@ -388,7 +392,7 @@ async fn no_write_that_was_acknowledged_is_lost_with_a_leader() {
     write(&cluster, 1, "CREATE TABLE met (number INTEGER PRIMARY KEY)").await;
     let (mut acknowledged, mut waits) = (0, Vec::new());
     for kill in 0..kills {
-        // Two of three are cut off instead, and go on as if they still led.
+        // Two of every three leaders are partitioned instead of killed, and keep acting as the leader.
         let cut = [None, Some(Cut::Outwards), Some(Cut::Both)][kill as usize % 3];
         let dies = cluster.wait("a leader", async || leader(&cluster, 1).await).await;
         let stays = 1 + dies % FIVE;

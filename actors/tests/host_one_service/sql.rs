@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use super::rqlite::{client, get_json, is_ready};
 
-/// For the slowest request here, on a busy machine.
+/// The timeout for a request. It allows for the slowest one here, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub const TABLE: &str = "CREATE TABLE kept (content BLOB)";
@@ -25,7 +25,7 @@ pub fn insert(rows: u32, bytes: u32) -> String {
 pub struct Node<'a>(pub &'a Cluster, pub u8);
 
 impl Node<'_> {
-    /// The first node is the only voter.
+    /// Starts the node and waits until it is ready. Node 1 is the only voter.
     pub async fn start(self, environment: &[(&str, &str)]) {
         let Self(cluster, node) = self;
         cluster.start(node, (node != 1).then_some(JoinAs::Replica), environment);
@@ -36,7 +36,7 @@ impl Node<'_> {
         cluster.wait("a database that is ready", ready).await;
     }
 
-    /// Nothing if the node does not answer with a success status.
+    /// Returns the response body, or `None` if the node does not respond with a success status.
     pub async fn post(self, path: &str, body: Vec<u8>) -> Option<String> {
         let request = client().post(format!("http://{}:4001{path}", self.0.ip(self.1))).timeout(PATIENCE);
         let mut answer = request.content_type("application/json").send_body(body).await.ok()?;
@@ -57,7 +57,8 @@ impl Node<'_> {
         self.post("/snapshot?trailing_logs=1", Vec::new()).await.map(drop)
     }
 
-    /// From this node's own copy. The leader first applies its whole log.
+    /// Returns a single value from this node's own copy. On the leader, the read first waits for its whole
+    /// log to be applied.
     pub async fn value(self, query: &str) -> Value {
         let path = if self.1 == 1 { "/db/query?level=strong" } else { "/db/query?level=none" };
         let answer: Value = serde_json::from_str(&self.send(path, query).await.expect(query)).unwrap();
@@ -70,7 +71,7 @@ impl Node<'_> {
         get_json(self.0.ip(self.1), "/status").await?["store"]["fsm_index"].as_u64()
     }
 
-    /// Until it has applied what the leader has, or has exited.
+    /// Waits until the node has applied as much as the leader. Returns false if it exits first.
     pub async fn catches_up(self) -> bool {
         let Self(cluster, node) = self;
         let leader = Node(cluster, 1).applied_index().await.unwrap();

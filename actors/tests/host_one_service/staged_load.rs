@@ -1,4 +1,5 @@
-//! A large database is loaded through a table: every replica gets all of it or none, whenever the power fails.
+//! Tests loading a large database through a staging table. Every replica gets all of it or none, whenever the
+//! power fails.
 
 use super::disk::{Disk, Keeps};
 use super::rqlite::{self, get_json};
@@ -56,7 +57,8 @@ async fn a_load_without_room_is_refused_and_a_large_one_is_staged_by_itself() {
     let file = backup(node).await;
     node.execute("DELETE FROM kept").await;
     node.post("/db/load", file.clone()).await.unwrap();
-    // The previous release would skip the load in the log. The entry after it drops the table.
+    // The previous release would skip the load if it replayed the log, so the load must be in a snapshot.
+    // Only the next entry, which drops the staging table, may be outside it.
     let is_in_snapshot = async || {
         let status = get_json(cluster.ip(1), "/status").await?;
         let index = |name: &str| status["store"]["raft"][name].as_u64().expect(name);

@@ -134,7 +134,7 @@ async fn a_backup_that_fails_midway_is_an_incomplete_response() {
     let node = Node(&cluster, 1);
     node.execute("CREATE TABLE z (id); CREATE TABLE a AS SELECT zeroblob(100000)").await;
     let mut file = super::sql::backup(node).await;
-    // The type of z's root page.
+    // Corrupt the type byte of the root page of table z.
     file[4096] = 0xff;
     node.post("/db/load", file).await.unwrap();
     let password = orama_policy::Common::new(SECRET, Vec::new()).secret_of("rqlite");
@@ -177,7 +177,8 @@ async fn too_many_aggregate_terms_are_an_error() {
     check(&cluster, 1, &format!("query {} => !too many aggregate terms", json!([sql]))).await;
 }
 
-/// The log has the requests of `rqlite/requests.txt`, whose outcome depends on their strict stamps and random seeds.
+/// The log holds the requests of `rqlite/requests.txt`, whose outcomes depend on their strict stamps and
+/// random seeds.
 #[actix_rt::test]
 async fn the_strict_entries_and_the_snapshot_of_release_0_4_give_the_same_rows() {
     let (cluster, release) = (rqlite::cluster(158), orama_testing::releases::V0_4);

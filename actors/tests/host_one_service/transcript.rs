@@ -8,12 +8,13 @@ use serde_json::Value;
 
 use super::cluster::{Cluster, SECRET};
 
-/// Independent of each other. Those named `Strict` have their results only if no member runs an earlier release.
+/// Returns the sections of `statements.txt`, which are independent of each other. Those headed `Strict` give
+/// their results only if no member runs an earlier release.
 pub fn sections() -> impl Iterator<Item = &'static str> {
     include_str!("statements.txt").split("\n\n")
 }
 
-/// A GET if there is no body.
+/// Sends a POST, or a GET if there is no body, and returns the response body whatever the status.
 pub async fn call(cluster: &Cluster, node: u8, path: &str, body: Option<&str>) -> Option<String> {
     let password = Common::new(SECRET, Vec::new()).secret_of("rqlite");
     let client = awc::Client::builder().timeout(Duration::from_secs(90));
@@ -74,7 +75,7 @@ pub async fn common_digest(cluster: &Cluster, nodes: &[u8]) -> String {
     // A snapshot cancels a comparison, so one that has no result is requested again.
     let compared = async || {
         for node in nodes {
-            // Only the leader accepts it.
+            // Only the leader accepts this request, so send it to every node.
             call(cluster, *node, "/replica/check", Some("")).await?;
         }
         for _ in 0..30 {

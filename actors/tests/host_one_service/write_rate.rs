@@ -1,5 +1,5 @@
-//! The measurement of `cargo xtask bench writes`: acknowledged writes per second of rqlited with our patches and without, in turns.
-//! As a test it is short, and runs the patched program on both sides.
+//! The measurement behind `cargo xtask bench writes`: acknowledged writes per second of rqlited, first with
+//! our patches and then without. As a test it is short, and runs the patched program both times.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,7 +12,8 @@ fn setting(name: &str, default: u32) -> u32 {
     std::env::var(name).map_or(default, |text| text.parse().expect(name))
 }
 
-/// Each client inserts one row of 200 bytes at a time, at the leader.
+/// Returns the acknowledged writes per second. Each client inserts one row of 200 bytes at a time, at the
+/// leader.
 async fn rate(cluster: &Cluster, (nodes, clients): (u8, u32), span: Duration) -> f64 {
     begin(cluster, nodes).await;
     write(cluster, 1, TABLE).await;

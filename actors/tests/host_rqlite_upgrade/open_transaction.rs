@@ -1,4 +1,4 @@
-//! Databases in which a failed script has left a released rqlited inside a transaction.
+//! Tests databases in which a failed script has left a released rqlited inside a transaction.
 
 use std::fs;
 use std::time::Duration;
@@ -19,7 +19,7 @@ const STUCK: &str = r#"execute ["PRAGMA foreign_keys = ON"] => ok
 async fn an_open_transaction_is_committed_on_every_node_once_an_updated_one_leads() {
     let cluster = started(165, &[&OLD, &OLD, &OLD]).await;
     check(&cluster, 1, STUCK).await;
-    // How the gateway finds that a backup would be incomplete.
+    // The gateway uses this request to detect that a backup would be incomplete.
     check(&cluster, 1, r#"execute?transaction ["SELECT 1"] => !within a transaction"#).await;
     run(&cluster, 2, &NEW).await;
     for (path, body) in [("/snapshot", Some("")), ("/db/backup?noleader", None)] {
@@ -66,9 +66,9 @@ async fn has_rows(cluster: &Cluster, node: u8, rows: usize) {
     check(cluster, node, &query).await;
 }
 
-/// The log keeps `trailing` entries, or the usual 10,240 for 0.
+/// Takes a snapshot on these nodes. The log keeps `trailing` entries, or the usual 10,240 if that is 0.
 async fn snapshot(cluster: &Cluster, nodes: &[u8], trailing: u8) {
-    // Raft takes no snapshot while the last entry is a change of members.
+    // Add an entry first, since Raft takes no snapshot while the last entry is a membership change.
     call(cluster, 1, "/db/query?level=strong", Some(r#"["SELECT 1"]"#)).await.unwrap();
     for node in nodes {
         if nodes.len() > 1 {
@@ -79,7 +79,7 @@ async fn snapshot(cluster: &Cluster, nodes: &[u8], trailing: u8) {
     }
 }
 
-/// Ends with a snapshot of an empty WAL, which lacks the rows.
+/// Leaves the database stuck in a transaction. Its last snapshot is of an empty WAL, and so lacks the rows.
 async fn get_stuck(cluster: &Cluster, nodes: &[u8]) {
     check(cluster, 1, TABLE).await;
     snapshot(cluster, nodes, 0).await;
@@ -102,7 +102,7 @@ async fn rows_that_a_released_snapshot_lacks_are_restored_from_the_log() {
             get_stuck(&cluster, &[1]).await;
             check(&cluster, 1, then).await;
             cluster.stop(1);
-            // Also after a power cut, and after a rollback.
+            // The rows must also be there after a crash, and after a rollback.
             for program in [&**NEW, &**NEW, old] {
                 run(&cluster, 1, program).await;
                 has_rows(&cluster, 1, rows).await;
@@ -143,7 +143,7 @@ async fn three_voters_keep_the_rows_through_a_rolling_update() {
 #[actix_rt::test]
 async fn no_write_is_repeated_behind_a_snapshot_that_is_whole() {
     let cluster = started(174, &[&OLD]).await;
-    // On a second run it would fail, and leave its transaction open.
+    // If this script were replayed, it would fail and leave its transaction open.
     check(&cluster, 1, "load BEGIN; CREATE TABLE a (id); INSERT INTO a VALUES (0); COMMIT; => ok").await;
     insert_rows(&cluster).await;
     snapshot(&cluster, &[1], 0).await;
@@ -155,7 +155,8 @@ async fn no_write_is_repeated_behind_a_snapshot_that_is_whole() {
     has_rows(&cluster, 1, ROWS).await;
 }
 
-/// As if the node's clock had been behind the leader's when it last wrote a snapshot with data.
+/// Backdates the snapshot, as if the node's clock had been behind the leader's when it last wrote one with
+/// data.
 fn set_back_snapshot(cluster: &Cluster, node: u8) {
     let files = fs::read_dir(cluster.volume(node).join("rqlite/rsnapshots")).unwrap();
     let data = files.map(|it| it.unwrap().path()).find(|it| it.extension().is_some_and(|it| it == "db"));
@@ -167,12 +168,13 @@ fn set_back_snapshot(cluster: &Cluster, node: u8) {
 async fn a_whole_snapshot_is_neither_refused_nor_rewound_if_the_clocks_differed() {
     let cluster = started(178, &[]).await;
     let migration = "load BEGIN; CREATE TABLE a (id); INSERT INTO a VALUES (0); COMMIT; => ok";
-    // A node that has taken the snapshot itself needs no leader to tell.
+    // In the last case the new release took the snapshot itself, so it knows without a leader that it is
+    // complete.
     for (first, follower, stops_leader) in
         [(TABLE, &**OLD, false), (migration, &**OLD, false), (migration, &**NEW, true)]
     {
         start_empty(&cluster, &[&OLD, follower]).await;
-        // The node's log must reach back beyond the difference.
+        // Wait, so that the node's log reaches further back than the 2 s by which its snapshot is backdated.
         tokio::time::sleep(Duration::from_secs(2)).await;
         check(&cluster, 1, first).await;
         check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
@@ -219,7 +221,8 @@ async fn writes_that_followed_a_loss_on_the_released_program_stay_as_they_are() 
 #[actix_rt::test]
 async fn rows_that_no_log_has_come_from_the_nodes_that_still_run() {
     let cluster = started(176, &[]).await;
-    // If no row is left in the log, only the leader shows that some are missing, and the node restarts.
+    // With one trailing entry no row is left in the log. Then only the leader reveals that rows are missing,
+    // and the node exits to fetch them.
     for (trailing, fails_again) in [(10, false), (1, false), (1, true)] {
         start_empty(&cluster, &[&OLD]).await;
         cluster.set_members(&[1, 2, 3]);

@@ -15,7 +15,8 @@ const TABLES: &str = r#"
          FROM pragma_table_xinfo(t.name) c WHERE hidden != 1)
     FROM pragma_table_list t WHERE type != 'view' AND name NOT GLOB 'sqlite_*schema' ORDER BY name"#;
 
-/// Queries whose rows SQLite predicts, and those on which only replicas agree: random values and the storage of virtual tables.
+/// Returns two lists of queries: those whose rows must match plain SQLite's, and those on which only the
+/// replicas must agree. The latter read random values and the storage of virtual tables.
 fn queries(plain: &Connection, with_rowids: bool) -> (Vec<String>, Vec<String>) {
     let (mut predictable, mut replicated) = (vec![SCHEMA.to_owned()], Vec::new());
     for table in select(plain, TABLES).as_array().unwrap() {
@@ -34,7 +35,7 @@ fn select(connection: &Connection, query: &str) -> Value {
     rows(&mut connection.prepare(query).expect(query)).expect(query)
 }
 
-/// In any order.
+/// Asserts that both sides have the same rows, in any order.
 fn assert_same_rows(left: &Value, right: &Value, what: &str) {
     if left == right {
         return;

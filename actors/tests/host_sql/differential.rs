@@ -1,5 +1,5 @@
-//! Sends generated requests to three real nodes and to plain SQLite, with snapshots and restarts in between, and stops at the first
-//! difference. The seed fixes the requests, their nodes and the restarts.
+//! Sends generated requests to three real nodes and to plain SQLite, with snapshots and restarts in between,
+//! and stops at the first difference. The seed determines the requests, their nodes and the restarts.
 
 #[allow(dead_code, reason = "shared with host_one_service")]
 #[path = "../host_one_service/cluster.rs"]
@@ -24,7 +24,7 @@ use oracle::Oracle;
 use request::Request;
 use serde_json::json;
 
-/// Between two comparisons of the contents.
+/// The number of statements between two comparisons of the databases' contents.
 const ROUND_STATEMENTS: u64 = 200;
 
 struct Run {

@@ -1,4 +1,4 @@
-//! Seeded text from `requests.grammar`, which describes its own format.
+//! Generates text from a seed and the rules in `requests.grammar`, which documents its own format.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,8 @@ impl Grammar {
         Self { rules, state: seed }
     }
 
-    /// A linear congruential generator of our own, so that no update of a dependency changes what a seed means.
+    /// Returns a pseudo-random number below `bound`. The linear congruential generator is our own, so that no
+    /// update of a dependency changes what a seed means.
     pub fn below(&mut self, bound: usize) -> usize {
         self.state = self.state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (self.state >> 33) as usize % bound

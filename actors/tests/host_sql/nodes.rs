@@ -1,5 +1,5 @@
-//! Three real nodes and their client. Only node 1 votes, so that on an overloaded machine no election leaves the outcome of a
-//! request unknown. The chaos scenario has the elections.
+//! Three real nodes and their client. Only node 1 votes, so that on an overloaded machine no election leaves
+//! the outcome of a request unknown. The chaos scenario tests elections.
 
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -17,7 +17,7 @@ use super::program;
 use super::request::Request;
 
 pub const ALL: [u8; 3] = [1, 2, 3];
-/// For the slowest request, on a busy machine.
+/// The timeout for a request. It allows for the slowest one, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn password() -> String {
@@ -71,7 +71,8 @@ impl Nodes {
         }
     }
 
-    /// Of all acknowledged writes. Raft refuses while another snapshot is being taken.
+    /// Takes a snapshot of all acknowledged writes. It retries, since Raft refuses while another snapshot is
+    /// being taken.
     pub async fn snapshot(&self, node: u8) {
         self.settle().await;
         let url = format!("http://{}/snapshot?trailing_logs=1", self.address(node));
@@ -99,7 +100,8 @@ impl Nodes {
         response.status().is_success().then(|| String::from_utf8(body.to_vec()).unwrap())
     }
 
-    /// The results. A replica that has missed heartbeats knows no leader and forwards nothing; only then is the request repeated.
+    /// Sends the request and returns its results. It is repeated only on "leader not found", which a replica
+    /// that has missed heartbeats returns without forwarding anything.
     pub async fn send(&self, node: u8, request: &Request) -> Vec<Value> {
         let (url, body) = (format!("http://{}{}", self.address(node), request.path), request.body());
         let post = async || {

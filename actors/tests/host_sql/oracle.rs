@@ -1,4 +1,5 @@
-//! The manual's contract, carried out by plain SQLite: each request gets a new connection to one file.
+//! Computes the results that the manual promises, using plain SQLite. Each request gets a new connection to
+//! the same file.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -14,7 +15,7 @@ const TIMEOUT: &str = "timeout";
 
 #[derive(Debug)]
 pub enum Expected {
-    /// A part of the message.
+    /// An error whose message contains this text.
     Error(String),
     Rows {
         columns: Value,
@@ -62,7 +63,7 @@ impl From<Error> for Expected {
 pub struct Oracle {
     folder: tempfile::TempDir,
     foreign_keys: bool,
-    /// How many have run or failed. Those skipped after an error do not count.
+    /// The number of statements that have run or failed. Those skipped after an error do not count.
     pub statements: u64,
 }
 
@@ -78,7 +79,8 @@ impl Oracle {
         connection
     }
 
-    /// `actual` only says which statements ran into `db_timeout`, which SQLite cannot predict.
+    /// Runs the request and returns the expected results. `actual` is used only to learn which statements hit
+    /// `db_timeout`, which SQLite cannot predict.
     pub fn answer(&mut self, request: &Request, actual: &[Value]) -> Vec<Expected> {
         let commits = request.scripts.iter().any(|script| {
             ["COMMIT", "END TRANSACTION", "ROLLBACK TRANSACTION"].iter().any(|end| script.sql.contains(end))
@@ -100,7 +102,7 @@ impl Oracle {
     }
 }
 
-/// Closing the connection rolls back what is not committed.
+/// One request's connection. Closing it rolls back whatever is not committed.
 struct Session<'a> {
     connection: Connection,
     request: &'a Request,

@@ -25,7 +25,7 @@ impl Request {
         Self { path, scripts: parts.map(script).collect() }
     }
 
-    /// Whether this is its endpoint or one of its options.
+    /// Returns whether `word` is the request's endpoint or one of its options.
     pub fn has(&self, word: &str) -> bool {
         self.path.split(['/', '?', '&', '=']).any(|part| part == word)
     }

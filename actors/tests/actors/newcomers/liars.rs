@@ -1,4 +1,5 @@
-//! What a lying worker, control-plane node or revoked node achieves with peer lists, `/members` and address hints.
+//! Tests what a lying worker, control-plane node or revoked node can achieve with membership lists,
+//! `/members` and address hints.
 
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -42,12 +43,12 @@ fn machine(last: u8) -> Admission {
     Admission { node: node_id(ip(last)).parse().unwrap(), wireguard, cluster }
 }
 
-/// A control-plane node with the owner's own signature.
+/// Returns a control-plane node whose admission the owner signed directly.
 fn admitted(last: u8) -> Peer {
     member(ip(last), key(last))
 }
 
-/// Countersigned, with an invite that has expired since.
+/// Returns a node that was admitted by a countersigned invite, which has since expired.
 fn invited(last: u8, worker: bool) -> Peer {
     let [holder, gateway] = [2, 3].map(|byte| SecretKey::from_bytes(&[byte; 32]).unwrap());
     let machine = machine(last);
@@ -72,14 +73,14 @@ fn dismissal(last: u8) -> Dismissal {
     Dismissal { node_id: node_id(ip(last)), public_key: key(last).to_string(), signature }
 }
 
-/// A dismissal as `/members` has it.
+/// Returns a dismissal in the format of `/members`.
 fn dismissed_entry(last: u8, signature: String) -> Value {
     let mut entry = json!(Peer { leaving: true, admission: None, ..admitted(last) });
     entry["dismissal"] = json!(signature);
     entry
 }
 
-/// The key's guardians are hosts here, so that only `nodes` are asked for members.
+/// Returns a membership list. It lists the guardians as hosts, so that only `nodes` are asked for members.
 fn list(revision: u64, nodes: &[Peer], dismissed: &[u8]) -> PeerList {
     let hosts = holders().into_iter().map(|holder| Peer { node: false, ..holder });
     let dismissals = dismissed.iter().copied().map(dismissal).collect();
@@ -120,7 +121,7 @@ async fn enrolled() -> (Node, Guardians, TempDir) {
 struct Asked(Arc<AtomicUsize>);
 
 impl Asked {
-    /// A node asks again only when it has applied the previous answer.
+    /// Waits for two more requests. A node asks again only when it has applied the previous response.
     async fn twice_more(&self) {
         let before = self.0.load(Ordering::SeqCst);
         until("the peer is asked twice", || self.0.load(Ordering::SeqCst) >= before + 2).await;
@@ -154,7 +155,7 @@ fn ask_peers(node: &Node) {
 async fn no_revision_blocks_a_dismissal() {
     let (node, _guardians, _base) = enrolled().await;
     let real = now() - 100 * HOUR;
-    // The liar's revision, and that of the list with its dismissal.
+    // Each case has the revision of the liar's list, and that of the list with the liar's dismissal.
     let cases = [(real, real), (now(), real), (now() + 23 * HOUR, real), (real, now() + 48 * HOUR)];
     for (liar, (forged, revision)) in (110..).zip(cases) {
         send(&node, list(forged, &[admitted(liar)], &[])).await.unwrap();
@@ -203,7 +204,7 @@ async fn a_node_that_was_off_learns_of_a_dismissal_from_another() {
     send(&off, list(now() + 23 * HOUR, &[worker, revoked], &[])).await.unwrap();
     send(&other, list(2, &[], &[121])).await.unwrap();
     actix_rt::spawn(update::serve(&base.path().join("mounted"), ip(120)).unwrap());
-    // The revoked node answers too, with itself.
+    // The revoked node also responds, and lists itself as a member.
     serve_members(121, json!([admitted(121)]));
     ask_peers(&off);
     until("the revoked node is dropped", || !has(&off, 121)).await;
@@ -229,7 +230,7 @@ async fn a_worker_neither_forges_a_dismissal_nor_cuts_a_leave_short() {
 async fn an_invite_counts_only_from_a_control_plane_node_and_while_no_gateway_sends_lists() {
     let (node, guardians, base) = enrolled().await;
     send(&node, list(1, &[invited(130, true), admitted(131)], &[])).await.unwrap();
-    // Of attempts that were broken off.
+    // These admissions stand for enrollments that were aborted after their invites were countersigned.
     let worker = serve_members(130, json!([invited(132, true), invited(133, false)]));
     let control_plane = serve_members(131, json!([invited(134, true), invited(135, false)]));
     ask_peers(&node);
@@ -265,7 +266,7 @@ async fn as_many_workers_as_unlock_a_node_stand_in_for_a_control_plane_that_is_d
     send(&node, list(1, &nodes, &[])).await.unwrap();
     serve_members(151, json!([]));
     let [real, worker, withdrawn] = [invited(155, false), invited(156, true), invited(157, false)];
-    // The worker's machine once broke off an enrollment with a control-plane invite.
+    // The worker's machine also has a control-plane admission, left over from an aborted enrollment.
     let promoted = invited(156, false);
     let liar = serve_members(152, json!([real, promoted, withdrawn, withdrawn, withdrawn]));
     serve_members(153, json!([real, worker, withdrawn]));
@@ -283,7 +284,7 @@ async fn as_many_workers_as_unlock_a_node_stand_in_for_a_control_plane_that_is_d
     assert!(!has(&rebooted, 156) && !has(&rebooted, 157));
 }
 
-/// The guardian with this index says that 127.0.0.11 is elsewhere.
+/// Stands in for the guardian with this index, and reports a false endpoint for 127.0.0.11.
 fn false_hint(guardians: &Guardians, index: usize) -> Asked {
     let lie = PeerEndpoint { public_key: key(11).to_string(), endpoint: "203.0.113.66:51820".into() };
     serve((guardians::ip(index), guardians.port), HEARD_PATH, json!(Endpoints { endpoints: vec![lie] }))

@@ -14,7 +14,7 @@ fn operator(key: &Key) -> String {
     PrivateKey::from_bytes(Derived::OperatorKey.of(key)).public().to_string()
 }
 
-/// A node that is off, and whose five guardians have all been removed. They still serve their shares.
+/// Returns a node that is off and whose five guardians have all been removed. They still serve their shares.
 async fn stranded(guardians: &Guardians) -> (tempfile::TempDir, Key) {
     let (base, key) = enrolled(guardians, false).await;
     let volume = DirectoryVolume::power_on(base.path()).unwrap();

@@ -1,4 +1,4 @@
-//! Nodes that are enrolled already, made through the unlock actor alone.
+//! Creates enrolled nodes by calling the unlock actor directly, without a gateway.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +47,7 @@ pub fn setup() -> NodeSetup {
     }
 }
 
-/// Provisions the volume at `base`; the power may go at `crash`.
+/// Provisions the volume at `base`, with a power cut at `crash` if that is given.
 pub async fn provision(
     base: &std::path::Path,
     guardians: &Guardians,
@@ -73,7 +73,7 @@ pub async fn provision_as(
     node.registry.unlock.ask(Provision { setup, progress }).await.unwrap()
 }
 
-/// A folder with the volume of an enrolled node, as it is when its power was cut.
+/// Returns a folder with the volume of an enrolled node, as a power cut would leave it.
 pub async fn enrolled(guardians: &Guardians) -> tempfile::TempDir {
     let base = tempfile::tempdir().unwrap();
     provision(base.path(), guardians, None)

@@ -1,5 +1,5 @@
-//! A scripted gateway: TLS with a certificate of its own authority, one WebSocket at a time, and a test that says what
-//! it sends.
+//! A gateway that the test scripts message by message. It serves TLS with a certificate from its own CA, and
+//! hands the test one WebSocket at a time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -94,7 +94,7 @@ impl Gateway {
         }
     }
 
-    /// The next connection of a node.
+    /// Waits for the next connection from a node.
     pub async fn socket(&mut self) -> Socket {
         let socket = tokio::time::timeout(Duration::from_secs(10), self.sockets.recv()).await;
         socket.expect("a node connects").unwrap()
@@ -149,7 +149,7 @@ impl Socket {
         message.expect("the node says something").expect("the node keeps the socket")
     }
 
-    /// The hello's code and public key.
+    /// Waits for the node's hello, and returns its registration code and public key.
     pub async fn hello(&mut self) -> (String, String) {
         match self.heard().await {
             NodeMessage::Hello { code, wireguard_public_key, .. } => (code, wireguard_public_key),
@@ -157,7 +157,7 @@ impl Socket {
         }
     }
 
-    /// The next message that is no progress.
+    /// Returns the next message that is not a progress report.
     pub async fn outcome(&mut self) -> NodeMessage {
         loop {
             match self.heard().await {
@@ -176,7 +176,7 @@ impl Socket {
         self.text(serde_json::to_string(message).unwrap()).await;
     }
 
-    /// The connection is gone, without a word.
+    /// Closes the connection without giving a reason.
     pub async fn hang_up(self) {
         self.session.close(None).await.unwrap();
     }

@@ -1,4 +1,4 @@
-//! Real vault-guardians on 127.0.0.11 and up, all on one port, and servers that stand in for bad ones.
+//! Real guardians on 127.0.0.11 and up, all on one port, and fake servers that stand in for faulty ones.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 pub const COUNT: u8 = 5;
-/// How long they hold shares of absent owners down.
+/// How long the guardians hold back the share of a node that was absent without announcing a reboot.
 pub const HOLD_DOWN: Duration = Duration::from_secs(8);
 
 pub struct Guardians {
@@ -20,7 +20,7 @@ pub struct Guardians {
     folder: tempfile::TempDir,
     running: Vec<Option<ServerHandle>>,
     impostors: Vec<JoinHandle<()>>,
-    /// How far the guardians' clocks are ahead, seconds.
+    /// How far the guardians' clocks are ahead, in seconds.
     ahead: Arc<AtomicU64>,
 }
 
@@ -68,12 +68,12 @@ impl Guardians {
         handle
     }
 
-    /// Nobody is heard of for so long.
+    /// Advances the guardians' clocks, as if no node had sent a heartbeat for this long.
     pub fn pass(&self, seconds: u64) {
         self.ahead.fetch_add(seconds, Ordering::Relaxed);
     }
 
-    /// Starts one more than there are; its index.
+    /// Starts an additional guardian, and returns its index.
     pub fn join(&mut self) -> usize {
         let index = self.running.len();
         let handle = self.run(index);
@@ -89,7 +89,7 @@ impl Guardians {
         found
     }
 
-    /// Its disk loses everything, and it serves on.
+    /// Deletes all files of a guardian, which keeps running.
     pub fn lose_all(&self, index: usize) {
         self.files(index).iter().for_each(|file| std::fs::remove_file(file).unwrap());
     }
@@ -105,7 +105,7 @@ impl Guardians {
         self.running[index] = Some(self.run(index));
     }
 
-    /// Takes the guardian's place by one that accepts connections and never answers.
+    /// Replaces the guardian with a server that accepts connections and never responds.
     pub async fn make_silent(&mut self, index: usize) {
         self.stop(index).await;
         let listener = TcpListener::bind(self.address(index)).await.unwrap();
@@ -117,7 +117,8 @@ impl Guardians {
         }));
     }
 
-    /// Takes the guardian's place by one that speaks the protocol and always gives this answer for the share.
+    /// Replaces the guardian with a server that accepts any login, and gives this response to every request
+    /// for a share.
     pub async fn make_liar(&mut self, index: usize, status: u16, share_answer: String) {
         self.stop(index).await;
         let listener = TcpListener::bind(self.address(index)).await.unwrap();
@@ -151,7 +152,7 @@ impl Guardians {
         }));
     }
 
-    /// Files of a guardian's store, for tests that corrupt them.
+    /// Returns the files of a guardian's store, for tests that corrupt them.
     pub fn files(&self, index: usize) -> Vec<PathBuf> {
         let mut found = Vec::new();
         let mut folders = vec![self.store(index)];

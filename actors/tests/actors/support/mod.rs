@@ -1,5 +1,5 @@
-//! A whole node in a test: the real actors over a directory volume, real guardians on loopback addresses, and ports
-//! that remember what was asked of them.
+//! A whole node for tests: the real actors over a directory volume, real guardians on loopback addresses, and
+//! fake ports that record their calls.
 
 pub mod enrolled;
 pub mod gateway;
@@ -32,7 +32,8 @@ use orama_protocol::peers::Reach;
 pub use orama_testing::wait::until;
 use orama_volume::{DataVolume, DirectoryVolume};
 
-/// Remembers lines, and breaks once when a line begins with a given text: that panics the actor that prints it.
+/// A console that records its lines. `break_on` makes it panic once, in the calling actor, on a line that
+/// begins with the given text.
 #[derive(Default)]
 pub struct Screen {
     lines: Mutex<Vec<String>>,
@@ -80,8 +81,8 @@ impl Power for Switch {
     }
 }
 
-/// An interface that is up as soon as it is asked: loopback reaches every guardian already.
-/// Every peer has just made a handshake.
+/// A fake WireGuard interface, since loopback already reaches every guardian. It comes up at once, and each
+/// peer has a handshake from the moment it is added.
 #[derive(Default)]
 pub struct Loopback(pub Mutex<Option<InterfaceStatus>>, pub Mutex<Vec<(Ipv4Addr, Reach)>>, AtomicUsize);
 
@@ -175,7 +176,7 @@ pub struct Node {
     pub mesh: Arc<Loopback>,
     pub page: SocketAddr,
     pub held: HeldShares,
-    /// Applies to a custody actor that is started later.
+    /// The pause between sweeps of old shares. It applies only to a custody actor that is started later.
     pub sweep_pause: Duration,
     record: Record,
     is_upstream: bool,
@@ -184,12 +185,12 @@ pub struct Node {
 
 pub struct Options {
     pub guardian_port: u16,
-    /// Empty: the image names none.
+    /// The gateway that the image names. It is empty if the image names none.
     pub gateway_url: String,
     pub pin: Pin,
     pub mode: EnrollMode,
     pub owner: Option<orama_wallet::Address>,
-    /// Whether the node takes care of its key after it is up. Without, nothing changes at the guardians.
+    /// Whether the custody actor runs. Without it, nothing changes at the guardians after enrollment.
     pub custody: bool,
     /// Whether the uplink has its address at once.
     pub network: bool,
@@ -198,7 +199,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// For nodes that do not enroll in this test.
+    /// Returns options for a node that does not enroll through a gateway.
     pub fn without_gateway(guardian_port: u16) -> Self {
         Self {
             guardian_port,
@@ -222,7 +223,7 @@ pub fn power_on_with(volume: Arc<dyn DataVolume>, options: Options) -> Node {
     power_on_checking(volume, options, None)
 }
 
-/// With the checks before formatting.
+/// Powers a node on. `survey` supplies the conditions that enrollment checks before it formats.
 pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: Option<Survey>) -> Node {
     let registry = Registry::default();
     if options.network {
@@ -319,7 +320,8 @@ impl Node {
         );
     }
 
-    /// As the enroll actor does it before provisioning; tests that provision by themselves have none.
+    /// Brings the mesh up, as the enroll actor does before provisioning. Tests that provision directly need
+    /// this.
     pub fn mesh_up(&self) {
         let key = orama_mesh::PrivateKey::generate();
         let addresses = vec!["127.0.0.4/24".parse().unwrap()];
@@ -340,7 +342,7 @@ impl Node {
         }
     }
 
-    /// Waits for a reason that contains the text.
+    /// Waits until the reason for the node's phase contains `text`, and returns that reason.
     pub async fn wait_for_reason(&self, text: &str, limit: Duration) -> String {
         let mut facts = self.registry.facts.watch();
         let reached = tokio::time::timeout(limit, facts.wait_for(|node| node.reason.contains(text))).await;
@@ -353,7 +355,7 @@ impl Node {
         }
     }
 
-    /// The code on the console.
+    /// Waits for a registration code on the console, and returns the latest.
     pub async fn code(&self) -> String {
         let deadline = Instant::now() + Duration::from_secs(5);
         loop {
@@ -381,7 +383,7 @@ pub async fn past_rate_limit(
     }
 }
 
-/// A port that was free a moment ago.
+/// Returns an address whose port was free a moment ago.
 pub fn free_address(ip: Ipv4Addr) -> SocketAddr {
     std::net::TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap()
 }

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::guardians::{self, Guardians};
 
 pub struct Relay {
-    /// To be used in place of the guardians' port.
+    /// The port to use in place of the guardians' own.
     pub port: u16,
     heartbeats: Arc<Heartbeats>,
 }
@@ -41,12 +41,12 @@ impl Relay {
         Self { port, heartbeats }
     }
 
-    /// Heartbeats that the node has sent.
+    /// Returns how many heartbeats the node has sent.
     pub fn delayed(&self) -> usize {
         self.heartbeats.delayed.load(Ordering::Relaxed)
     }
 
-    /// Announcements of a reboot that the node has sent.
+    /// Returns how many announcements of a reboot the node has sent.
     pub fn announcements(&self) -> usize {
         self.heartbeats.announcements.load(Ordering::Relaxed)
     }

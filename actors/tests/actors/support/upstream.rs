@@ -1,5 +1,6 @@
-//! Strict stand-ins for three versions of upstream's guardian, as `docs/reference/upstream.md` describes them.
-//! They share no code or wire type with the client, and serve one connection at a time on upstream's ports.
+//! Strict stand-ins for three versions of upstream's guardian, as `docs/reference/upstream.md` describes
+//! them. They share no code or wire type with the client, and serve one connection at a time on upstream's
+//! ports.
 
 use std::cell::{RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -44,7 +45,7 @@ pub struct State {
     unix_seconds: i64,
     /// Connections in this minute. Those beyond 120 are refused.
     pub connections: u32,
-    /// The host does not know the node before this time.
+    /// Until this time connections are dropped, as if the host did not know the node yet.
     pub unreachable_until: Option<Instant>,
     /// The answer to the next request for a secret.
     pub next_error: Option<Error>,
@@ -90,7 +91,7 @@ impl Upstream {
         guardian
     }
 
-    /// Keeps the secrets, and forgets sessions and the rate limit.
+    /// Restarts as this version, keeping the secrets but resetting the sessions and the rate limit.
     pub async fn restart_as(&mut self, version: Version) {
         self.stop().await;
         let port = if version == Version::Old { 7500 } else { 10106 };
@@ -149,7 +150,7 @@ async fn serve(stream: TcpStream, state: &RefCell<State>) -> Option<()> {
     stream.write_all(format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).await.ok()
 }
 
-/// Only `Content-Length` announces a body.
+/// Reads one request. Only `Content-Length` announces a body; chunked encoding is not supported.
 async fn read(stream: &mut BufReader<TcpStream>) -> Option<Request> {
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
