@@ -8,6 +8,7 @@ use std::time::Duration;
 use actix_service::fn_service;
 use actix_tls::connect::{ConnectError, ConnectInfo, Connection};
 use awc::http::Uri;
+use nix::sys::socket::{setsockopt, sockopt};
 use orama_mesh::{away, interface_to};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -43,6 +44,8 @@ pub async fn connect_buffered(
             socket.set_recv_buffer_size(bytes)?;
             socket.set_send_buffer_size(bytes)?;
         }
+        // Without this, `bind` searches for a port that no other socket has, which is slow among thousands.
+        setsockopt(socket, sockopt::IpBindAddressNoPort, &true)?;
         bind(socket, own, address)
     };
     orama_runtime::connect_with(address.into(), prepare).await

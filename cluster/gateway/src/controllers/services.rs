@@ -126,7 +126,17 @@ impl Services {
         port: Option<u16>,
         buffer_bytes: impl Fn(Ipv4Addr) -> Option<u32>,
     ) -> Result<Instance, OpenError> {
-        let directory = self.directory();
+        self.open_in(&self.directory(), service, port, buffer_bytes).await
+    }
+
+    /// Does the same with a directory that the caller has just read.
+    async fn open_in(
+        self: &Arc<Self>,
+        directory: &Directory,
+        service: &str,
+        port: Option<u16>,
+        buffer_bytes: impl Fn(Ipv4Addr) -> Option<u32>,
+    ) -> Result<Instance, OpenError> {
         let listing = directory.get(service).ok_or(OpenError::Unknown)?;
         let port = port.unwrap_or(*listing.ports.first().ok_or(OpenError::NoPort)?);
         if !listing.ports.contains(&port) {

@@ -1,14 +1,14 @@
-//! One visitor's connection, joined to one with the service. Data waits only in the kernel: it is taken from one
-//! socket once the other has accepted it, so a connection has no buffer of its own.
+//! One visitor's connection, joined to one with the service. All connections of a thread share one
+//! buffer, so an idle one has none. Only what a full socket did not accept is kept with its connection.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Shutdown};
-use std::os::fd::AsRawFd as _;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
-use nix::sys::socket::{MsgFlags, getsockopt, recv, sockopt};
+use nix::sys::socket::{getsockopt, sockopt};
 use nix::{getsockopt_impl, libc};
 use orama_runtime::lock;
 use socket2::{SockRef, TcpKeepalive};
@@ -23,6 +23,8 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// A socket takes no more data while this much is unsent. The kernel sizes the part that is in flight, so a
 /// distant client is fast and a slow one holds little.
 const UNSENT_BYTES: u32 = 16 * 1024;
+/// Each time a transfer has moved this much, its limit of unsent data is fitted to its speed.
+const REFIT_EVERY_BYTES: usize = 1 << 20;
 /// An idle peer that has vanished is noticed after two minutes.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(60))
@@ -44,6 +46,8 @@ pub struct Link {
     peer: IpAddr,
     service: OnceLock<TcpStream>,
     last_moved: Mutex<Instant>,
+    /// How much was read from one socket and waits for room in the other.
+    held_bytes: AtomicUsize,
     cut: Notify,
 }
 
@@ -51,7 +55,14 @@ impl Link {
     pub fn new(visitor: TcpStream) -> io::Result<Self> {
         tune(&visitor)?;
         let (peer, last_moved) = (visitor.peer_addr()?.ip(), Mutex::new(orama_runtime::now()));
-        Ok(Self { visitor, peer, service: OnceLock::new(), last_moved, cut: Notify::new() })
+        Ok(Self {
+            visitor,
+            peer,
+            service: OnceLock::new(),
+            last_moved,
+            held_bytes: 0.into(),
+            cut: Notify::new(),
+        })
     }
 
     /// Carries data until both sides have closed, or one has failed.
@@ -86,21 +97,42 @@ impl Link {
     }
 
     async fn pump(&self, from: &TcpStream, to: &TcpStream) -> io::Result<()> {
+        let mut unfitted_bytes = 0;
         loop {
             from.readable().await?;
             to.writable().await?;
             match CHUNK.with_borrow_mut(|chunk| move_chunk(from, to, chunk)) {
-                Ok(0) => return SockRef::from(to).shutdown(Shutdown::Write),
-                Ok(_) => *lock(&self.last_moved) = orama_runtime::now(),
+                Ok((0, _)) => return SockRef::from(to).shutdown(Shutdown::Write),
+                Ok((read, rest)) => {
+                    *lock(&self.last_moved) = orama_runtime::now();
+                    self.write_rest(to, &rest).await?;
+                    unfitted_bytes += read;
+                }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
                 Err(error) => return Err(error),
+            }
+            if unfitted_bytes >= REFIT_EVERY_BYTES {
+                unfitted_bytes = 0;
+                fit_unsent_limit(to)?;
             }
             tokio::task::coop::consume_budget().await;
         }
     }
 
+    async fn write_rest(&self, to: &TcpStream, mut rest: &[u8]) -> io::Result<()> {
+        let _held = Held::new(&self.held_bytes, rest.len());
+        while !rest.is_empty() {
+            to.writable().await?;
+            match write_some(to, rest)? {
+                0 => {}
+                sent => (rest, *lock(&self.last_moved)) = (&rest[sent..], orama_runtime::now()),
+            }
+        }
+        Ok(())
+    }
+
     pub fn usage(&self) -> Usage {
-        let queued_bytes = self.sockets().flat_map(queues).sum();
+        let queued_bytes = self.sockets().flat_map(queues).sum::<usize>() + self.held_bytes.load(Relaxed);
         Usage { peer: self.peer, idle: orama_runtime::elapsed(*lock(&self.last_moved)), queued_bytes }
     }
 
@@ -131,6 +163,22 @@ impl Drop for Link {
     }
 }
 
+/// Counts bytes as held until it is dropped.
+struct Held<'a>(&'a AtomicUsize, usize);
+
+impl<'a> Held<'a> {
+    fn new(total: &'a AtomicUsize, bytes: usize) -> Self {
+        total.fetch_add(bytes, Relaxed);
+        Self(total, bytes)
+    }
+}
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, Relaxed);
+    }
+}
+
 fn tune(socket: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(socket);
     // The listener's timeout, which suits the API, would cut a client that pauses a download.
@@ -139,18 +187,26 @@ fn tune(socket: &TcpStream) -> io::Result<()> {
     socket.set_tcp_notsent_lowat(UNSENT_BYTES)
 }
 
-/// Returns the number of bytes moved, which is 0 at the end of the stream.
-fn move_chunk(from: &TcpStream, to: &TcpStream, chunk: &mut [u8]) -> io::Result<usize> {
-    let waiting =
-        from.try_io(Interest::READABLE, || Ok(recv(from.as_raw_fd(), chunk, MsgFlags::MSG_PEEK)?))?;
-    if waiting == 0 {
-        return Ok(0);
-    }
-    let sent = to.try_write(&chunk[..waiting])?;
-    // On a TCP socket, MSG_TRUNC discards data without copying it.
-    match recv(from.as_raw_fd(), &mut chunk[..sent], MsgFlags::MSG_TRUNC) {
-        Ok(discarded) if discarded == sent => Ok(sent),
-        _ => Err(ErrorKind::ConnectionAborted.into()),
+/// Lets as much wait unsent as is in flight. The kernel reports a socket as writable only while a third of its
+/// buffer is free, so with a small limit a distant client would never get more than two thirds in flight.
+fn fit_unsent_limit(socket: &TcpStream) -> io::Result<()> {
+    let half = u32::try_from(queues(socket)[1] / 2).unwrap_or(u32::MAX);
+    SockRef::from(socket).set_tcp_notsent_lowat(half.max(UNSENT_BYTES))
+}
+
+/// Returns the number of bytes read, which is 0 at the end of the stream, and those that `to` did not accept.
+/// Leaving those in `from` would need a peek, at which newer kernels stop growing the receive window.
+fn move_chunk(from: &TcpStream, to: &TcpStream, chunk: &mut [u8]) -> io::Result<(usize, Vec<u8>)> {
+    let read = from.try_read(chunk)?;
+    let sent = if read == 0 { 0 } else { write_some(to, &chunk[..read])? };
+    Ok((read, chunk[sent..read].to_vec()))
+}
+
+/// Returns 0 if the socket is full.
+fn write_some(socket: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+    match socket.try_write(bytes) {
+        Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(0),
+        written => written,
     }
 }
 
@@ -168,5 +224,29 @@ fn has_much_to_send(socket: &TcpStream) -> bool {
 async fn flush(socket: &TcpStream) {
     while has_much_to_send(socket) || !queues(socket).contains(&0) {
         sleep(FLUSH_PAUSE).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[actix_web::test]
+    async fn the_limit_of_unsent_data_follows_the_send_queue() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let fitted = || {
+            fit_unsent_limit(&socket).unwrap();
+            SockRef::from(&socket).tcp_notsent_lowat().unwrap()
+        };
+        SockRef::from(&socket).set_send_buffer_size(128 * 1024).unwrap();
+        socket.writable().await.unwrap();
+        while write_some(&socket, &[0; CHUNK_BYTES]).unwrap() > 0 {}
+        assert!(fitted() > 2 * UNSENT_BYTES);
+
+        let (mut peer, _) = listener.accept().await.unwrap();
+        actix_rt::spawn(async move { tokio::io::copy(&mut peer, &mut tokio::io::sink()).await });
+        orama_testing::wait::until("an empty queue", || queues(&socket)[1] == 0).await;
+        assert_eq!(fitted(), UNSENT_BYTES);
     }
 }

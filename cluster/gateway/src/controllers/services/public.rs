@@ -118,7 +118,8 @@ impl Sorter {
         let buffer_bytes = |node: Ipv4Addr| {
             small.or((node == self.services.own || node.is_loopback()).then_some(LOCAL_BUFFER_BYTES))
         };
-        let mut instance = self.services.open(&service, listing.tls_port, buffer_bytes).await.ok()?;
+        let mut instance =
+            self.services.open_in(&directory, &service, listing.tls_port, buffer_bytes).await.ok()?;
         if listing.proxy_protocol {
             let header = proxy_header(caller.peer_addr().ok()?, caller.local_addr().ok()?);
             instance.stream.write_all(header.as_bytes()).await.ok()?;
