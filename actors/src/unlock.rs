@@ -228,7 +228,11 @@ impl Handler<Mount> for UnlockActor {
         });
         let verified = mounted.into_actor(self).map(|result, actor, _| {
             let (result, recovered) = result.unwrap_or((Err(MountProblem::Panicked), None));
-            let (token, genuine) = result.inspect_err(|_| actor.recovered = recovered)?;
+            // After these failures the key has not been stored, and the boot actor sends `Mount` again.
+            if matches!(result, Err(_) | Ok((_, Err(MountProblem::Held(_))))) {
+                actor.recovered = recovered;
+            }
+            let (token, genuine) = result?;
             // Use the token even if the header was tampered with: it comes from the volume, and the operator
             // needs it to investigate.
             actor.take_token(&token);

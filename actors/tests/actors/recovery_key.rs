@@ -170,6 +170,31 @@ async fn with_every_guardian_gone_the_owner_opens_the_node_and_it_is_split_anew(
 }
 
 #[actix::test]
+async fn the_recovered_key_is_stored_although_the_first_mount_cannot_read_the_held_shares() {
+    let (mut gateway, mut guardians) = (Gateway::start().await, Guardians::start());
+    let base = tempfile::tempdir().unwrap();
+    let kept = enrolled(base.path(), &mut gateway, &guardians).await;
+    let volume = std::sync::Arc::new(DirectoryVolume::power_on(base.path()).unwrap());
+    let held = volume.held_path();
+    for index in 0..5 {
+        guardians.stop(index).await;
+    }
+    let node = power_on_with(volume, options(&gateway, &guardians, false));
+    node.wait_for(Phase::WaitingForPeers, SOON).await;
+
+    // A directory in the token's place makes the read fail without making the header look edited.
+    let _ = std::fs::remove_file(&held);
+    std::fs::create_dir(&held).unwrap();
+    bring(&node, UnlockKind::Recovery, &kept.key, UnlockKind::Recovery).await.unwrap();
+    let reason = || node.registry.facts.node().reason;
+    until("the failed mount", || reason().contains("cannot read the shares stored in the header")).await;
+    std::fs::remove_dir(&held).unwrap();
+
+    node.wait_for(Phase::Running, SOON).await;
+    assert!(Vault::at(&base.path().join("mounted")).recovered_key(1).unwrap().is_some());
+}
+
+#[actix::test]
 async fn without_the_gateways_word_that_it_has_the_key_nothing_is_committed() {
     let (mut gateway, guardians) = (Gateway::start().await, Guardians::start());
     let base = tempfile::tempdir().unwrap();
