@@ -2,11 +2,13 @@
 //! service can reach. The state machine decides what they mean for the service's phase.
 
 use std::io::IoSliceMut;
+use std::mem::offset_of;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use nix::cmsg_space;
-use nix::sys::socket::{ControlMessageOwned, MsgFlags, UnixCredentials, recvmsg};
+use nix::libc::{SCM_CREDENTIALS, SOL_SOCKET, cmsghdr, ucred};
+use nix::sys::socket::{MsgFlags, UnixCredentials, recvmsg};
 use tokio::io::unix::AsyncFd;
 
 /// The most bytes read of a datagram. This is systemd's own limit.
@@ -90,26 +92,31 @@ impl Ear {
 fn receive(socket: &OwnedFd) -> std::io::Result<(Vec<u8>, Option<u32>)> {
     let mut buffer = vec![0; DATAGRAM_BYTES];
     let mut control = cmsg_space!(UnixCredentials);
-    let (length, uid) = {
-        let mut slices = [IoSliceMut::new(&mut buffer)];
-        let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC;
-        let message = recvmsg::<()>(socket.as_raw_fd(), &mut slices, Some(&mut control), flags)?;
-        let uid = message.cmsgs()?.find_map(|message| match message {
-            ControlMessageOwned::ScmCredentials(credentials) => Some(credentials.uid()),
-            _ => None,
-        });
-        (message.bytes, uid)
-    };
+    let mut slices = [IoSliceMut::new(&mut buffer)];
+    let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_CMSG_CLOEXEC;
+    let length = recvmsg::<()>(socket.as_raw_fd(), &mut slices, Some(&mut control), flags)?.bytes;
     buffer.truncate(length);
-    Ok((buffer, uid))
+    Ok((buffer, sender_uid(&control)))
+}
+
+/// Reads the uid from the credentials, which the kernel puts first in the control buffer. nix's parser
+/// refuses a truncated buffer, and every datagram with a descriptor truncates it, such as the `BARRIER=1` of
+/// `systemd-notify`.
+fn sender_uid(control: &[u8]) -> Option<u32> {
+    let field = |offset: usize| control.get(offset..)?.first_chunk::<4>().copied();
+    let level = i32::from_ne_bytes(field(offset_of!(cmsghdr, cmsg_level))?);
+    let kind = i32::from_ne_bytes(field(offset_of!(cmsghdr, cmsg_type))?);
+    let uid = u32::from_ne_bytes(field(size_of::<cmsghdr>() + offset_of!(ucred, uid))?);
+    (level == SOL_SOCKET && kind == SCM_CREDENTIALS).then_some(uid)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{IoSlice, Read};
     use std::os::fd::AsFd;
     use std::os::unix::net::UnixDatagram;
 
-    use nix::sys::socket::{setsockopt, sockopt};
+    use nix::sys::socket::{ControlMessage, sendmsg, setsockopt, sockopt};
 
     use super::*;
 
@@ -147,5 +154,26 @@ mod tests {
         let stranger = Ear::new(socket.as_fd(), uid + 1).unwrap();
         sender.send_to(b"READY=1\nSTATUS=x", &path).unwrap();
         assert_eq!(stranger.listen().await.unwrap(), Said::default());
+    }
+
+    #[tokio::test]
+    async fn a_datagram_with_a_descriptor_is_read_and_the_descriptor_is_closed() {
+        let (socket, sender) = UnixDatagram::pair().unwrap();
+        setsockopt(&socket, sockopt::PassCred, &true).unwrap();
+        let listener = Ear::new(socket.as_fd(), nix::unistd::getuid().as_raw()).unwrap();
+        let (mut barrier, sent) = std::io::pipe().unwrap();
+        sender.send(b"READY=1").unwrap();
+        let (text, descriptors) = ([IoSlice::new(b"BARRIER=1\nSTATUS=up")], [sent.as_raw_fd()]);
+        let rights = [ControlMessage::ScmRights(&descriptors)];
+        sendmsg::<()>(sender.as_raw_fd(), &text, &rights, MsgFlags::empty(), None).unwrap();
+        drop(sent);
+        assert_eq!(listener.listen().await.unwrap(), Said { ready: true, status: Some("up".into()) });
+        assert_eq!(barrier.read(&mut [0]).unwrap(), 0, "systemd-notify waits for this end of file");
+    }
+
+    #[test]
+    fn a_control_buffer_without_credentials_names_no_sender() {
+        assert_eq!(sender_uid(&cmsg_space!(UnixCredentials)), None, "zeroes must not be taken for root");
+        assert_eq!(sender_uid(&[]), None);
     }
 }

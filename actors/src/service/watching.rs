@@ -98,7 +98,13 @@ impl ServiceActor {
     fn hear(&mut self, ear: Ear, context: &mut Context<Self>) {
         let listening = async move { (ear.listen().await, ear) };
         let handle = context.spawn(listening.into_actor(self).map(|(said, ear), actor, context| {
-            let Ok(Said { ready, status }) = said else { return };
+            let Said { ready, status } = match said {
+                Ok(said) => said,
+                Err(error) => {
+                    tracing::error!(service = %actor.plan.name, "cannot read the notify socket: {error}");
+                    return;
+                }
+            };
             if let Some(text) = status {
                 actor.message = text;
                 actor.publish();
