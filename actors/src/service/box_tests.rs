@@ -136,6 +136,28 @@ async fn walls_are_told_while_a_service_runs_and_in_its_end() {
 }
 
 #[actix::test]
+async fn an_oom_kill_quotes_the_profiles_limit_only_if_no_quota_replaces_it() {
+    for (settings, expected) in [
+        ("quotas.ipfs.memory = '1GiB'", "limit 64 MiB"),
+        ("quotas.olric.memory = '1GiB'", "[quotas.SERVICE]"),
+    ] {
+        let mut limited = plan("olric", &[]);
+        limited.limits.memory_bytes = Some(64 << 20);
+        // The long back-off keeps the reason in the status until the test has read it.
+        (limited.rules.backoff_initial, limited.rules.backoff_maximum) = (SOON, SOON);
+        let house = house(vec![limited], &[("olric", SLEEP)]);
+        house.registry.facts.set_settings(orama_config::settings::Settings::parse(settings).unwrap());
+        house.start().await;
+        let pid = house.running("olric").await.pid.unwrap();
+        lock(&house.walls.usage).oom_kills = 1;
+        kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGKILL).unwrap();
+        let status = house.wait("olric", |status| status.state == ServiceState::Backoff).await;
+        assert!(status.reason.contains(expected), "{}", status.reason);
+        house.stop_all().await;
+    }
+}
+
+#[actix::test]
 async fn what_the_kernel_cannot_hold_is_in_the_status_and_one_alarm() {
     let house = house(vec![plan("olric", &[]), plan("ipfs", &[])], &[("olric", SLEEP), ("ipfs", SLEEP)]);
     house.walls.promise.set("tcp_bind").unwrap();

@@ -11,7 +11,7 @@ use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
 use super::machine::{Event, Phase};
 use super::notify::{Ear, Said};
 use super::probe::{ProbeError, Target};
-use super::reasons::{self, Ending, Wall};
+use super::reasons::{self, Ending, Limits, Wall};
 use super::verdict::{Failure, Liveness, READY_TIMEOUT, Readiness};
 use super::{Happened, PROBE_EVERY, ReadinessPlan, Run, ServiceActor, probe};
 use crate::ports::Exit;
@@ -184,9 +184,13 @@ impl ServiceActor {
 
     fn ending(&self, run: &Run, exit: Exit, last_words: &str) -> String {
         let kill = self.links.facts.refusals().last_kill(&self.plan.name);
+        // A memory quota in the settings replaces the profile's limit, so the latter must not be quoted.
+        let settings = self.links.facts.settings();
+        let has_quota = settings.quotas.0.get(&self.plan.name).is_some_and(|quota| quota.memory.is_some());
+        let memory_bytes = self.plan.limits.memory_bytes.filter(|_| !has_quota);
         reasons::ending(&Ending {
             exit,
-            limits: &self.plan.limits,
+            limits: &Limits { memory_bytes, ..self.plan.limits },
             before: &run.before,
             after: &run.child.usage(),
             kill: kill.as_ref(),
