@@ -134,7 +134,7 @@ impl HeldShares {
                 if !self.is_open() {
                     break;
                 }
-                tracing::error!("cannot read the shares stored for other nodes: {}", describe(&error));
+                tracing::error!("cannot store the digest of the operator token: {}", describe(&error));
                 tokio::time::sleep(AGAIN).await;
             }
             self.publish();

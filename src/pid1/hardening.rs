@@ -22,7 +22,7 @@ const SETTINGS: [(&str, &str, &str); 30] = [
     ("fs/protected_regular", "2", "a file in a shared folder must not capture another user's output"),
     ("kernel/perf_event_paranoid", "3", "no service profiles the kernel"),
     ("kernel/core_pattern", "/dev/null", "a core dump could hold a key"),
-    ("fs/suid_dumpable", "0", "same"),
+    ("fs/suid_dumpable", "0", "a process that has changed its user could dump a key too"),
     ("kernel/panic_on_oops", "1", "a damaged kernel must reboot, not limp"),
     (
         "kernel/watchdog_thresh",
@@ -30,7 +30,7 @@ const SETTINGS: [(&str, &str, &str); 30] = [
         "a soft lockup is twice this many seconds; a busy hypervisor takes fewer",
     ),
     ("kernel/softlockup_panic", "1", "a processor that is stuck in the kernel must reboot the node"),
-    ("kernel/hardlockup_panic", "1", "so must one that takes no interrupts"),
+    ("kernel/hardlockup_panic", "1", "a processor that takes no interrupts must reboot the node"),
     ("user/max_user_namespaces", "0", "no service gains capabilities in a namespace of its own"),
     ("net/ipv4/conf/all/rp_filter", "1", "a mesh address must arrive through the mesh"),
     (
@@ -42,8 +42,12 @@ const SETTINGS: [(&str, &str, &str); 30] = [
     ("net/mptcp/enabled", "0", "port lists of profiles do not hold for MPTCP"),
     ("net/ipv4/tcp_fastopen", "0", "port lists do not hold for a connection that begins with its first data"),
     ("vm/max_map_count", "8192", "a mapped socket keeps its port without an open file"),
-    ("net/ipv4/tcp_max_tw_buckets", "4096", "so does one that was closed, for a minute"),
-    ("net/ipv4/tcp_max_orphans", "2048", "so does one whose other end does not acknowledge that"),
+    ("net/ipv4/tcp_max_tw_buckets", "4096", "a closed socket keeps its port for a minute"),
+    (
+        "net/ipv4/tcp_max_orphans",
+        "2048",
+        "a closed socket keeps its port until its peer acknowledges the close",
+    ),
     ("net/ipv4/tcp_syncookies", "1", "port 9999 is open to the world while the node enrolls"),
 ];
 
@@ -93,6 +97,13 @@ mod tests {
         assert_eq!(value("net/ipv4/tcp_max_orphans").parse(), Ok(orama_policy::ORPHANED_SOCKETS));
         let reserved = value("net/ipv4/ip_local_reserved_ports");
         assert_eq!(reserved.parse(), Ok(orama_protocol::WIREGUARD_PORT));
+    }
+
+    #[test]
+    fn each_reason_can_be_read_alone_in_a_report() {
+        for (name, _, why) in SETTINGS {
+            assert!(why != "same" && !why.starts_with("so "), "{name}: {why}");
+        }
     }
 
     #[test]

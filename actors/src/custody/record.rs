@@ -230,7 +230,7 @@ impl Record {
         match key.await {
             Ok(key) => self.tested(key?).await,
             Err(error) => {
-                tracing::error!("cannot keep the recovered key in the volume: {}", describe(&error));
+                tracing::error!("cannot read the recovered key from the volume: {}", describe(&error));
                 None
             }
         }

@@ -161,7 +161,7 @@ fn refused(problem: HeldProblem) -> StoreResponse {
         | HeldProblem::Files(_)
         | HeldProblem::Panicked
         | HeldProblem::NotWritten => {
-            tracing::error!("cannot read the shares stored for other nodes: {}", describe(&problem));
+            tracing::error!("cannot serve the guardian's request: {}", describe(&problem));
             StoreResponse::Error { error: why }
         }
     }
