@@ -2,8 +2,9 @@
 //!
 //! * A loop that lives as long as its program is a supervised [`Task`], listed in [`Tasks`].
 //! * Work that ends by itself is started with [`spawn`].
-//! * Time, randomness, blocking work and outgoing TCP connections each have one function, so that a simulation has one
-//!   place to replace. `clippy.toml` forbids the direct calls.
+//! * Time, randomness, blocking work and outgoing TCP connections each have one function, so that each is
+//!   easy to audit. `clippy.toml` forbids the direct calls. The simulation does not replace these functions:
+//!   it intercepts the system calls below them.
 
 #![forbid(unsafe_code)]
 
