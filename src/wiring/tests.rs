@@ -370,7 +370,7 @@ async fn statements_and_settings_are_loaded_before_the_volume_is_ready() {
 #[actix::test]
 async fn a_node_leaves_although_the_request_loses_its_connection() {
     use futures_util::FutureExt as _;
-    let machine = Machine::new(6);
+    let machine = Machine::new(7);
     let test = async {
         let tasks = machine.tasks().await;
         let registry = machine.registry.get().unwrap();

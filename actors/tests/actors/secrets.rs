@@ -162,7 +162,7 @@ impl Running {
 }
 
 #[actix::test]
-async fn a_secondnode_prepares_and_switches_by_itself() {
+async fn a_second_node_prepares_and_switches_by_itself() {
     let (one, two) = (Machine::enrolled(61, 62).await, Machine::enrolled(62, 61).await);
     let (first, second) = (one.boot_and_serve().await, two.boot_and_serve().await);
     let (secret, rotation, granted) = one.rotation(&first, 1).await;
@@ -210,7 +210,7 @@ async fn a_power_cut_after_the_grant_and_one_before_the_header_are_resumed() {
 }
 
 #[actix::test]
-async fn anode_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_new_secrets() {
+async fn a_node_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_new_secrets() {
     for (own, peer, is_worker) in [(65, 66, false), (67, 68, true)] {
         let (one, two) = (Machine::enrolled(own, peer).await, Machine::enrolled(peer, own).await);
         let (first, second) = (one.boot_and_serve().await, two.boot_and_serve().await);
@@ -242,7 +242,7 @@ async fn anode_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_new
 }
 
 #[actix::test]
-async fn anode_rotates_during_a_soak_period_if_its_older_release_keeps_the_secrets() {
+async fn a_node_rotates_during_a_soak_period_if_its_older_release_keeps_the_secrets() {
     let machine = Machine::enrolled(69, 70).await;
     let running = machine.boot().await;
     let (_, rotation, granted) = machine.rotation(&running, 1).await;
