@@ -116,7 +116,7 @@ fn only_an_enrolling_node_may_be_provisioned() {
     }
 }
 
-const ALL: [Phase; 13] = [
+const ALL: [Phase; 14] = [
     Phase::Starting,
     Phase::Enrolling,
     Phase::Provisioning,
@@ -128,6 +128,7 @@ const ALL: [Phase; 13] = [
     Phase::StartingServices,
     Phase::Running,
     Phase::Degraded,
+    Phase::Leaving,
     Phase::Rebooting,
     Phase::PoweringOff,
 ];
@@ -138,6 +139,8 @@ fn any_event() -> impl Strategy<Value = Event> {
         Just(Event::Probed(Found::NotEnrolled { why: why() })),
         Just(Event::Probed(Found::Enrolled { node_id: "node-10.0.0.4".into() })),
         Just(Event::Probed(Found::Damaged { why: why() })),
+        Just(Event::Probed(Found::Leaving)),
+        Just(Event::Probed(Found::StillMounted)),
         Just(Event::ProbeFailed { why: why() }),
         Just(Event::BeginProvisioning { node_id: "node-10.0.0.4".into() }),
         Just(Event::ProvisioningFailed { why: why() }),
@@ -146,6 +149,7 @@ fn any_event() -> impl Strategy<Value = Event> {
         Just(Event::MeshFailed { why: why() }),
         Just(Event::Gathering { needed: 3, holders: 5 }),
         Just(Event::Waiting { why: why() }),
+        Just(Event::WaitingForOwner { why: why() }),
         Just(Event::VolumeOpen),
         Just(Event::Mounted),
         Just(Event::MountFailed { why: why() }),
@@ -155,6 +159,9 @@ fn any_event() -> impl Strategy<Value = Event> {
         Just(Event::StartServices),
         Just(Event::ShutDown { exit: Exit::Reboot, why: why() }),
         Just(Event::ShutDown { exit: Exit::PowerOff, why: why() }),
+        Just(Event::Leave { why: why() }),
+        Just(Event::Erased),
+        Just(Event::EraseFailed { why: why() }),
         Just(Event::Closed),
         Just(Event::RetryDue),
     ]
@@ -163,11 +170,11 @@ fn any_event() -> impl Strategy<Value = Event> {
 proptest! {
     /// For any order of events, services start only after a mount or a finished provisioning, and
     /// provisioning begins only if the header said "not enrolled". A node that is degraded or shutting down
-    /// never returns to normal operation.
+    /// never returns to normal operation. Only a node whose header is marked erases it, and it stays leaving.
     #[test]
     fn no_order_of_events_breaks_the_rules(events in proptest::collection::vec(any_event(), 0..60)) {
         let mut state = State::default();
-        let (mut volume_ready, mut not_enrolled) = (false, false);
+        let (mut volume_ready, mut not_enrolled, mut is_marked) = (false, false, false);
         for event in events {
             let before = state.clone();
             let step = step(&state, event.clone());
@@ -175,7 +182,15 @@ proptest! {
             match (&event, before.phase) {
                 (Event::Mounted, Phase::Mounting) | (Event::Provisioned, Phase::Provisioning) => volume_ready = true,
                 (Event::Probed(Found::NotEnrolled { .. }), Phase::Starting) => not_enrolled = true,
+                (Event::Probed(Found::StillMounted), Phase::Starting) => volume_ready = true,
+                (Event::Probed(Found::Leaving), Phase::Starting) | (Event::Leave { .. }, _) => is_marked = true,
                 _ => {}
+            }
+            if step.actions.contains(&Action::Erase) {
+                prop_assert!(is_marked && state.phase == Phase::Leaving, "erasing on {event:?} in {before:?}");
+            }
+            if before.phase == Phase::Leaving {
+                prop_assert_eq!(state.phase, Phase::Leaving);
             }
             if step.actions.contains(&Action::StartServices) {
                 prop_assert!(volume_ready, "services started without a volume on {event:?} in {before:?}");
