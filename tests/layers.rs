@@ -1,6 +1,8 @@
 //! The rules of the house that a compiler does not hold: who may depend on whom, where unsafe code lives,
 //! how files begin. Reads manifests and sources as text; ARCHITECTURE.md explains the rules.
 
+#[path = "layers/facts.rs"]
+mod facts;
 #[path = "layers/modules.rs"]
 mod modules;
 

@@ -30,6 +30,8 @@ pub(crate) mod execute;
 
 use execute::withdraw_shares;
 
+crate::facts::claim_publisher!(Boot);
+
 /// How long the volume may take to close, once the services have stopped, before the node goes down anyway.
 pub const CLOSE_DOWN_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -124,7 +126,7 @@ impl BootActor {
 
     fn publish(&self) {
         let (phase, reason) = (self.state.phase, self.state.reason.as_str());
-        self.links.facts.set_phase(phase, reason);
+        self.links.facts.publish_phase(PUBLISHER, phase, reason);
         // Console lines also go to the agent's log, so this needs no separate log call.
         self.console.line(&format!("phase {}: {reason}", phase.name()));
     }

@@ -64,6 +64,8 @@ use withdraw::Withdrawal;
 pub(crate) use withdraw::{MAY_BE_LEFT, OPEN_LIMIT, UntilOpen, WITHDRAW_LIMIT, WithdrawShares};
 pub use witness::{Witness, WitnessProblem};
 
+crate::facts::claim_publisher!(Custody);
+
 /// The pause before retrying after the header could not be read.
 const READ_AGAIN: Duration = Duration::from_secs(5);
 /// A sweep of obsolete shares waits for a quiet period, which never comes in a boot loop or while reshares
@@ -279,9 +281,9 @@ impl CustodyActor {
         context.spawn(read.into_actor(self).map(|(read, record), actor, context| {
             let problem = match read {
                 Ok((Ok(owner), custody, (candidates, seats), (members, departed), peers_revision)) => {
-                    actor.links.facts.set_members(members, departed);
+                    actor.links.facts.publish_members(PUBLISHER, members, departed);
                     if peers_revision > 0 {
-                        actor.links.facts.set_listed();
+                        actor.links.facts.publish_listed(PUBLISHER);
                     }
                     let inherited = (!actor.links.facts.enrolled_now()).then(|| custody.generation());
                     let lifecycle = if inherited.is_none() {
@@ -335,7 +337,7 @@ impl CustodyActor {
                 context.cancel_future(handle);
             }
         }
-        self.links.facts.set_custody(None);
+        self.links.facts.publish_custody(PUBLISHER, None);
     }
 
     /// Asks WireGuard which guardians are reachable, and passes that to the state machine.
@@ -554,7 +556,7 @@ impl CustodyActor {
         };
         let next_try = lifecycle.next_attempt(now).map(|at| self.started + at);
         let fact = CustodyFact { status, next_try, peers_revision: open.peers_revision };
-        self.links.facts.set_custody(Some(fact));
+        self.links.facts.publish_custody(PUBLISHER, Some(fact));
     }
 }
 

@@ -1,13 +1,22 @@
 //! The shared view that actors publish to: phase, identity, API token, alarms and running children. It
-//! outlives the actors, so one that is restarted after a panic resumes from it. Each setter names its
-//! writers. The only secrets here are token digests and the credentials from the settings.
+//! outlives the actors, so one that is restarted after a panic resumes from it. Anyone may read a fact, but
+//! writing it takes the `Publisher` of its one writer. The only secrets here are token digests and the
+//! credentials from the settings.
 
 mod alarms;
-mod decided;
+mod decisions;
 mod direct_stop;
+#[cfg(test)]
+mod for_tests;
+mod identity;
 mod intentions;
+mod layered;
+pub(crate) mod ledger;
 mod machines;
+pub(crate) mod placement;
 mod profiles;
+pub(crate) mod publisher;
+mod released;
 mod secrets;
 mod timeline;
 
@@ -25,10 +34,12 @@ pub(crate) use self::machines::Machine;
 pub use self::machines::{GATEWAY, Machines, REGISTRY};
 pub(crate) use self::profiles::Active;
 pub use self::profiles::Profiles;
+use self::publisher::Publisher;
+pub(crate) use self::publisher::claim_publisher;
 pub use self::secrets::Secrets;
 use crate::lifecycle::machine::Phase;
 use crate::refusals::RefusalBook;
-use crate::service::Run;
+use crate::run::Run;
 use crate::supervise::lock;
 
 /// The maximum number of alarms. Later ones are dropped, because the earliest are the most useful.
@@ -45,14 +56,18 @@ struct Inner {
     held: Mutex<Option<HeldStatus>>,
     enrolled_at: OnceLock<Instant>,
     operators: Mutex<Vec<Ipv4Addr>>,
-    alarms: Mutex<alarms::Standing>,
-    decided: decided::Decided,
+    alarms: Mutex<alarms::ActiveAlarms>,
+    identity: identity::IdentityLayers,
+    decisions: decisions::Decisions,
     intentions: intentions::Intentions,
     timeline: timeline::Timeline,
     direct_stop: direct_stop::DirectStop,
     machines: watch::Sender<Machines>,
     profiles: watch::Sender<Profiles>,
     services: Mutex<BTreeMap<String, ServiceStatus>>,
+    /// The services whose profile was rejected, and which therefore have no actor.
+    rejected: Mutex<BTreeMap<String, ServiceStatus>>,
+    voters: Mutex<BTreeMap<String, Vec<String>>>,
     runs: Mutex<BTreeMap<String, Run>>,
     refusals: RefusalBook,
     data_folders: tokio::sync::Mutex<()>,
@@ -153,13 +168,16 @@ impl Default for Facts {
             enrolled_at: OnceLock::new(),
             operators: Mutex::default(),
             alarms: Mutex::default(),
-            decided: decided::Decided::default(),
+            identity: identity::IdentityLayers::default(),
+            decisions: decisions::Decisions::default(),
             intentions: intentions::Intentions::default(),
             timeline: timeline::Timeline::default(),
             direct_stop: direct_stop::DirectStop::default(),
             machines: watch::Sender::default(),
             profiles: watch::Sender::default(),
             services: Mutex::default(),
+            rejected: Mutex::default(),
+            voters: Mutex::default(),
             runs: Mutex::default(),
             data_folders: tokio::sync::Mutex::default(),
             refusals: RefusalBook::new(tasks.clone()),
@@ -193,8 +211,7 @@ impl Facts {
         self.0.node.borrow().api_token.clone()
     }
 
-    /// Written by the boot actor.
-    pub(crate) fn set_phase(&self, phase: Phase, reason: &str) {
+    pub(crate) fn publish_phase(&self, _: Publisher<publisher::Boot>, phase: Phase, reason: &str) {
         self.0.timeline.note(phase.name());
         self.0.node.send_modify(|node| {
             node.phase = phase;
@@ -202,7 +219,7 @@ impl Facts {
         });
     }
 
-    /// Written by the platform that brings up the uplink.
+    /// Called by the platform that brings up the uplink. It is outside this crate, so it has no publisher.
     pub fn set_network_up(&self) {
         self.0.timeline.note("network up");
         self.0.node.send_if_modified(|node| !std::mem::replace(&mut node.network_up, true));
@@ -216,27 +233,12 @@ impl Facts {
         Some(Variables { node_id, wg_ip, joins: None })
     }
 
-    /// Written by the boot actor after it has read the header, and by the unlock actor after provisioning.
-    pub fn set_identity(&self, identity: Identity) {
-        self.0.node.send_modify(|node| node.identity = Some(identity));
-    }
-
-    /// Written by the custody actor when the gateway says that this node bootstraps the replicated state.
-    pub fn set_first(&self) {
-        self.0.node.send_if_modified(|node| {
-            let first = node.identity.as_mut().map(|identity| &mut identity.first);
-            first.is_some_and(|first| first.replace(true) != Some(true))
-        });
-    }
-
-    /// Written by the boot actor from the header, then by the unlock actor from the volume, and by the
-    /// secrets actor when the keyring changes.
-    pub fn set_api_token(&self, token: ApiToken) {
-        self.0.node.send_modify(|node| node.api_token = Some(token));
-    }
-
-    /// Written by the custody actor.
-    pub fn set_members(&self, members: Vec<Member>, departed: BTreeMap<String, Departure>) {
+    pub(crate) fn publish_members(
+        &self,
+        _: Publisher<publisher::Custody>,
+        members: Vec<Member>,
+        departed: BTreeMap<String, Departure>,
+    ) {
         self.0.node.send_if_modified(|node| {
             let changed = node.members != members || node.departed != departed;
             (node.members, node.departed) = (members, departed);
@@ -244,18 +246,18 @@ impl Facts {
         });
     }
 
-    /// Written by the custody actor once a membership list has been applied. From then on the node knows its
-    /// peers, and whether it bootstraps the replicated state.
-    pub fn set_listed(&self) {
+    /// Records that a membership list has been applied. From then on the node knows its peers, and whether it
+    /// bootstraps the replicated state.
+    pub(crate) fn publish_listed(&self, _: Publisher<publisher::Custody>) {
         self.0.node.send_if_modified(|node| !std::mem::replace(&mut node.listed, true));
     }
 
-    /// Written by the unlock actor: once the volume is verified and loaded, and when it is closed.
-    pub fn set_volume_ready(&self, ready: bool) {
+    /// Called once the volume is verified and loaded, and when it is closed.
+    pub(crate) fn publish_volume_ready(&self, unlock: Publisher<publisher::Unlock>, ready: bool) {
         if ready {
             self.0.timeline.note("volume open");
         }
-        self.follow_volume(ready);
+        self.follow_volume(unlock, ready);
         self.0.node.send_modify(|node| node.volume_ready = ready);
     }
 
@@ -264,8 +266,7 @@ impl Facts {
         lock(&self.0.unlock).clone()
     }
 
-    /// Written by the unlock actor.
-    pub(crate) fn set_unlock(&self, status: UnlockStatus) {
+    pub(crate) fn publish_unlock(&self, _: Publisher<publisher::Unlock>, status: UnlockStatus) {
         *lock(&self.0.unlock) = Some(status);
     }
 
@@ -278,8 +279,7 @@ impl Facts {
         Some((CustodyStatus { next_try_seconds, ..fact.status }, fact.peers_revision))
     }
 
-    /// Written by the custody actor.
-    pub(crate) fn set_custody(&self, fact: Option<CustodyFact>) {
+    pub(crate) fn publish_custody(&self, _: Publisher<publisher::Custody>, fact: Option<CustodyFact>) {
         *lock(&self.0.custody) = fact;
     }
 
@@ -289,8 +289,7 @@ impl Facts {
         lock(&self.0.held).clone()
     }
 
-    /// Written by [`crate::held::HeldShares`].
-    pub(crate) fn set_held(&self, status: HeldStatus) {
+    pub(crate) fn publish_held(&self, _: Publisher<publisher::Held>, status: HeldStatus) {
         *lock(&self.0.held) = Some(status);
     }
 
@@ -304,14 +303,12 @@ impl Facts {
         self.0.enrolled_at.get().is_some_and(|at| orama_runtime::elapsed(at) <= limit)
     }
 
-    /// Written by the unlock actor, once.
-    pub fn set_enrolled_now(&self) {
+    pub(crate) fn publish_enrolled_now(&self, _: Publisher<publisher::Unlock>) {
         self.0.enrolled_at.get_or_init(orama_runtime::now);
     }
 
-    /// Sets the mesh addresses from which operators connect with a node file or a recovery file. Written
-    /// whenever the limits on peers are applied.
-    pub fn set_operators(&self, addresses: Vec<Ipv4Addr>) {
+    /// Publishes the mesh addresses from which operators connect with a node file or a recovery file.
+    pub(crate) fn publish_operators(&self, _: Publisher<publisher::Wg>, addresses: Vec<Ipv4Addr>) {
         *lock(&self.0.operators) = addresses;
     }
 
@@ -322,30 +319,49 @@ impl Facts {
     /// Returns every service with its state, including those whose profile was rejected. A service that the
     /// settings turned off is left out once its process has exited.
     pub fn services(&self) -> BTreeMap<String, ServiceStatus> {
-        let mut services = lock(&self.0.services).clone();
+        let mut services = lock(&self.0.rejected).clone();
+        services.extend(lock(&self.0.services).clone());
         services.retain(|name, status| status.pid.is_some() || self.runs_here(name));
         let runs = lock(&self.0.runs);
         for (name, status) in &mut services {
             let run = runs.get(name).filter(|run| run.step.is_none());
             status.uptime_seconds = run.map(|run| orama_runtime::elapsed(run.since).as_secs());
+            status.voters = lock(&self.0.voters).get(name).cloned().unwrap_or_default();
             status.refusals = self.0.refusals.total(name);
             status.revision = self.active(name).and_then(|active| active.revision);
         }
         services
     }
 
-    /// Written by each service's actor, and by the services actor for services whose profile was rejected.
-    pub(crate) fn set_service(&self, name: &str, status: ServiceStatus) {
+    pub(crate) fn publish_service(
+        &self,
+        _: Publisher<publisher::Service>,
+        name: &str,
+        status: ServiceStatus,
+    ) {
         self.0.timeline.note_service(name, &status);
-        let mut services = lock(&self.0.services);
-        let voters = services.remove(name).map(|before| before.voters).unwrap_or_default();
-        services.insert(name.to_owned(), ServiceStatus { voters, ..status });
+        lock(&self.0.services).insert(name.to_owned(), status);
     }
 
-    /// Publishes the voters of a service's Raft group. The membership actor calls this.
-    pub fn set_voters(&self, name: &str, voters: Vec<String>) {
-        if let Some(status) = lock(&self.0.services).get_mut(name) {
-            status.voters = voters;
+    pub(crate) fn publish_rejected(
+        &self,
+        _: Publisher<publisher::Services>,
+        name: &str,
+        status: ServiceStatus,
+    ) {
+        lock(&self.0.rejected).insert(name.to_owned(), status);
+    }
+
+    /// Publishes the voters of a service's Raft group, unless the service has no status yet.
+    pub(crate) fn publish_voters(
+        &self,
+        _: Publisher<publisher::Membership>,
+        name: &str,
+        voters: Vec<String>,
+    ) {
+        let has_status = lock(&self.0.services).contains_key(name);
+        if has_status {
+            lock(&self.0.voters).insert(name.to_owned(), voters);
         }
     }
 
@@ -359,9 +375,8 @@ impl Facts {
         lock(&self.0.runs).get(service).cloned()
     }
 
-    /// Written by the service's actor when it has spawned or reaped the child, or by the shutdown in its
-    /// place.
-    pub(crate) fn set_run(&self, service: &str, run: Option<Run>) {
+    /// Called when the child has been spawned or reaped.
+    pub(crate) fn publish_run(&self, _: Publisher<publisher::Service>, service: &str, run: Option<Run>) {
         let mut runs = lock(&self.0.runs);
         match run {
             Some(run) => runs.insert(service.to_owned(), run),

@@ -14,10 +14,12 @@ use orama_volume::vault::VaultError;
 use self::machine::Progress;
 use crate::describe;
 use crate::facts::Facts;
-pub use crate::ledger::messages::FinalizeError;
+pub use crate::facts::ledger::messages::FinalizeError;
 use crate::ports::Slots;
 use crate::state_file::StateFile;
 use crate::supervise::lock;
+
+crate::facts::claim_publisher!(Finalize);
 
 /// A damaged file restarts the soak period, which is the safe choice.
 const FILE: StateFile<Progress> =
@@ -118,7 +120,7 @@ impl Finalizer {
                 let next = Progress { finalized: Some(node.version.clone()), ..progress.clone() };
                 FILE.write(&node.volume_root, &next)?;
                 *progress = next;
-                facts.set_finalized(true);
+                facts.publish_finalized(PUBLISHER, true);
                 facts.clear_alarm(ALARM);
                 tracing::info!("release {} is finalized", node.version);
                 Ok(())
@@ -152,7 +154,7 @@ impl Node {
         {
             tracing::warn!("cannot record the start of the soak period: {}", describe(&error));
         }
-        facts.set_finalized(progress.finalized.as_ref() == Some(&self.version));
+        facts.publish_finalized(PUBLISHER, progress.finalized.as_ref() == Some(&self.version));
         *lock(&self.progress) = Some(progress);
     }
 }

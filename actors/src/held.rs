@@ -22,6 +22,8 @@ use crate::wg::WgActor;
 mod peers;
 mod requests;
 
+crate::facts::claim_publisher!(Held);
+
 /// The error for a write request before the volume is unlocked.
 const LOCKED: &str = "the volume of this node is not open yet, so its guardian is read-only; \
                       try again when the node is running";
@@ -287,10 +289,9 @@ impl HeldShares {
         let memory = lock(&self.0.memory);
         let (Some(kept), true) = (&memory.kept, memory.greeted) else { return };
         let (secrets, owners) = kept.held.as_ref().map_or((0, 0), |held| held.count());
-        self.0.links.facts.set_held(HeldStatus {
-            secrets: secrets as u64,
-            owners: owners as u64,
-            writable: self.is_open(),
-        });
+        self.0.links.facts.publish_held(
+            PUBLISHER,
+            HeldStatus { secrets: secrets as u64, owners: owners as u64, writable: self.is_open() },
+        );
     }
 }

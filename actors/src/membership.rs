@@ -26,6 +26,8 @@ use crate::facts::Facts;
 use crate::services::ServicesActor;
 use crate::supervise::{Link, RestartBook, supervise_forever};
 
+crate::facts::claim_publisher!(Membership);
+
 /// The duration from which the actor's longer timeouts are derived. It is much longer than an election or the
 /// restart of a service.
 pub const AGREE_LIMIT: Duration = Duration::from_secs(150);

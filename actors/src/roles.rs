@@ -3,7 +3,7 @@
 //! which services run where, and `membership` removes a node from the Raft groups of services that it no
 //! longer runs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use orama_config::grant::{Credentials, Entitlement};
@@ -11,18 +11,17 @@ use orama_policy::{Common, OtherNode, Policy};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotation::Rotation;
 
-use crate::admission::Door;
 pub use crate::compat::roles::reread;
 use crate::describe;
-use crate::facts::{Facts, Machine};
+use crate::facts::Facts;
 pub use crate::facts::{GATEWAY, Machines, REGISTRY};
 use crate::keyring::credentials;
 use crate::ports::LaunchFailure;
 
-pub(crate) fn set_machines(facts: &Facts, others: BTreeMap<String, Machine>, door: Option<Door>) {
-    facts.edit_machines(|it| (it.others, it.door) = (others, door));
+/// Returns the workers among the published machines. This node keeps the role that it has.
+pub(crate) fn workers_among_machines(facts: &Facts) -> BTreeSet<String> {
     let own = facts.variables().map(|own| own.node_id).filter(|own| facts.is_worker(own));
-    facts.set_workers(other_workers(facts).into_iter().chain(own).collect());
+    other_workers(facts).into_iter().chain(own).collect()
 }
 
 /// Returns whether the agent may send this service's password to that node. The member list alone is not
@@ -52,7 +51,7 @@ fn is_recipient(facts: &Facts, node_id: &str) -> bool {
 
 pub(crate) fn stays(facts: &Facts, rotation: &Rotation, node_id: &str) -> bool {
     let Some(key) = facts.machines().key_of(node_id) else { return false };
-    let proven = facts.secrets().0.proofs.borrow().get(&key).copied();
+    let proven = facts.secrets().proven_issuer(&key);
     rotation.nodes.get(node_id) == Some(&key)
         || proven.is_some_and(|it| rotation.issuer.parse().ok() == Some(it))
 }

@@ -26,14 +26,16 @@ use zeroize::Zeroizing;
 use self::machine::Need;
 pub use crate::compat::secrets::follow;
 use crate::custody::{Record, RecordProblem};
+use crate::facts::Facts;
 pub use crate::facts::Secrets;
-use crate::facts::{ApiToken, Facts, Scope};
 pub use crate::keyring::{self as store, agent_token, credentials, provision};
 pub use crate::roles::of_service;
 use crate::services::ServicesActor;
 use crate::socket::line_of;
 use crate::supervise::{Link, RestartBook, Unavailable, in_turn, supervise_forever};
 use crate::{describe, roles};
+
+crate::facts::claim_publisher!(Secrets);
 
 /// Builds a grant request, which authenticates the node's key to the holder of this X25519 key.
 #[derive(Message)]
@@ -142,7 +144,8 @@ fn wake_peers(facts: &Facts) {
 /// Refuses a rotation while the node could roll back to a release that predates rotations, since that would
 /// lose the new secrets.
 fn check_rollback(facts: &Facts) -> Result<(), SecretsError> {
-    let volume_root = facts.secrets().0.volume_root.get().filter(|_| facts.node().volume_ready);
+    let volume_root =
+        facts.secrets().state(PUBLISHER).volume_root.get().filter(|_| facts.node().volume_ready);
     let is_safe =
         crate::finalize::keeps_secrets(volume_root.ok_or(SecretsError::Locked)?) || facts.finalized();
     if is_safe { Ok(()) } else { Err(SecretsError::NotFinalized) }
@@ -161,7 +164,7 @@ where
 
 impl Secrets {
     fn link(&self) -> &Link<SecretsActor> {
-        self.0.link.get()
+        self.state(PUBLISHER).link.get()
     }
 }
 
@@ -192,7 +195,7 @@ pub fn start(
     pause: Duration,
     book: &RestartBook,
 ) {
-    let volume_root = facts.secrets().0.volume_root.get_or_init(|| volume_root.into()).clone();
+    let volume_root = facts.secrets().state(PUBLISHER).volume_root.get_or_init(|| volume_root.into()).clone();
     let actor = SecretsActor { facts: facts.clone(), services: services.clone(), record, volume_root, pause };
     supervise_forever("secrets", facts.secrets().link(), book, move || actor.clone());
 }
@@ -215,19 +218,16 @@ impl SecretsActor {
                 let saved = store::save(volume_root, &keyring);
                 // A write can fail after its rename, so reread the file to learn which secrets are in use.
                 keyring = store::load(volume_root)?;
-                facts.set_api_token(ApiToken {
-                    digest: agent_token(volume_root)?.sha256(),
-                    scope: Scope::Full,
-                });
+                facts.publish_keyring_token(PUBLISHER, &agent_token(volume_root)?);
                 let outdated = restart::affected(facts, &before, &keyring.current.common(Vec::new()));
-                facts.secrets().0.outdated.send_modify(|services| services.extend(outdated));
+                facts.secrets().state(PUBLISHER).outdated.send_modify(|services| services.extend(outdated));
                 saved?;
                 let prepared =
                     keyring.next.as_ref().map(|next| format!(", and has prepared epoch {}", next.epoch()));
                 let (epoch, prepared) = (keyring.current.epoch(), prepared.unwrap_or_default());
                 tracing::info!("stored new secrets: this node uses secret epoch {epoch}{prepared}");
             }
-            facts.secrets().0.status.send_if_modified(|status| {
+            facts.secrets().state(PUBLISHER).status.send_if_modified(|status| {
                 *status = Some(machine::status(&keyring, rotation, status.take().and_then(|it| it.problem)));
                 is_changed
             });
@@ -252,7 +252,7 @@ fn key_of(facts: &Facts, node_id: &str) -> Result<PublicKey, SecretsError> {
 }
 
 fn note_proof(facts: &Facts, peer: PublicKey, issuer: Address) {
-    let proofs = &facts.secrets().0.proofs;
+    let proofs = &facts.secrets().state(PUBLISHER).proofs;
     proofs.send_if_modified(|proofs| proofs.insert(peer.to_string(), issuer) != Some(issuer));
 }
 

@@ -33,16 +33,20 @@ pub mod replicas;
 mod reporting;
 mod sandboxed;
 pub mod seat;
+mod unsupervised;
 mod verdict;
 mod watching;
 
 pub use plan::{Address, LivenessPlan, ProbePlan, ReadinessPlan, ServicePlan};
 pub(crate) use reporting::is_given_up;
 pub use sandboxed::SandboxLauncher;
+pub(crate) use unsupervised::stop_unsupervised;
 
 use launch::LaunchThread;
 use machine::{Action, Event, Phase, State};
 use reasons::Wall;
+
+crate::facts::claim_publisher!(Service);
 
 /// The shortest pause between two readiness probes during a start. A service takes about a second to start.
 const PROBE_EVERY: Duration = Duration::from_millis(100);
@@ -270,7 +274,7 @@ impl ServiceActor {
         let spawned = async move {
             if let Some(run) = previous {
                 collect_leftover(&run).await;
-                facts.set_run(&plan.name, None);
+                facts.publish_run(PUBLISHER, &plan.name, None);
             }
             facts.refusals().forget_kill(&plan.name);
             if step.is_none() {
@@ -281,7 +285,7 @@ impl ServiceActor {
             let run = launched.map(|(child, output)| Run::new(child, step, output));
             if let Some(run) = &run {
                 // Publish the child before anything else can fail, so that a restarted actor adopts it.
-                facts.set_run(&plan.name, Some(run.clone()));
+                facts.publish_run(PUBLISHER, &plan.name, Some(run.clone()));
             }
             Ok(run)
         };

@@ -28,6 +28,8 @@ pub use aside::follow_data_commands;
 use order::Node;
 pub(crate) use stop::stop_all;
 
+crate::facts::claim_publisher!(Services);
+
 /// The only service that runs before the volume is open. Other nodes wait for the shares that it keeps, and
 /// those are in the header, not on the volume.
 pub const EARLY_SERVICE: &str = "vault-guardian";
@@ -311,7 +313,7 @@ impl Actor for ServicesActor {
                 voters: Vec::new(),
                 backup: None,
             };
-            self.to.facts.set_service(&refused.name, status);
+            self.to.facts.publish_rejected(PUBLISHER, &refused.name, status);
         }
         let mut facts = self.to.facts.watch();
         let listed = async move { facts.wait_for(|node| node.listed).await.is_ok() };

@@ -44,6 +44,8 @@ use crate::services::{ServicesActor, StartService};
 use crate::supervise::{Link, lock};
 use crate::wg::{GetWireguard, WgActor};
 
+crate::facts::claim_publisher!(Settings);
+
 /// A locked node that hears no peer for this multiple of the trial limit switches to its alternative network.
 const LOCKED_LIMITS: u32 = 5;
 const RETRY: Duration = Duration::from_secs(60);
@@ -104,12 +106,12 @@ impl State {
         self.step(|machine| {
             if let Some(keeper) = &mut machine.keeper {
                 keeper.load(self.files.load(KEPT_FILE));
-                facts.set_settings(keeper.resolve(&latest, &node_id));
+                facts.publish_settings(PUBLISHER, keeper.resolve(&latest, &node_id));
             }
             for profile in &mut machine.profiles {
                 profile.load(self.files.load(&profile_file(profile.name())));
                 profile.take_first_credentials(&latest);
-                facts.set_active(profile.active.clone());
+                facts.publish_stored_profile(PUBLISHER, profile.active.clone());
             }
         });
         self.release.publish(facts, &latest.settings);
@@ -182,7 +184,7 @@ impl Setup {
         let release = Release::new(shipped, volume_root);
         let profiles = shipped.iter().map(|shipped| {
             let profile = Profile::new(shipped.clone(), release.pinned[&shipped.policy.name].clone());
-            facts.add_profile(Arc::clone(&shipped.release), profile.active.clone());
+            facts.add_profile(PUBLISHER, Arc::clone(&shipped.release), profile.active.clone());
             profile
         });
         let machine = Arc::new(Mutex::new(Machine { keeper, profiles: profiles.collect() }));
@@ -239,7 +241,7 @@ impl Setup {
         in_use.problems.extend(failure.clone());
         let text = in_use.problems.first().map(|problem| format!("{problem}; see `orama config status`"));
         self.facts.report_alarm("settings", text);
-        self.facts.set_settings_in_use(in_use);
+        self.facts.publish_settings_in_use(PUBLISHER, in_use);
         failure.is_none()
     }
 
@@ -247,7 +249,7 @@ impl Setup {
     /// have failed for lack of them.
     fn publish_credentials(&self, ProfileReport { service, stored, .. }: &ProfileReport) {
         let state = || self.facts.services().get(service).map(|status| status.state);
-        if self.facts.set_credentials(service, &stored.credentials)
+        if self.facts.publish_credentials(PUBLISHER, service, &stored.credentials)
             && matches!(state(), Some(ServiceState::Backoff | ServiceState::Failed))
         {
             // If this message is lost, the service's next try starts it.
@@ -268,7 +270,7 @@ impl Setup {
             |why| format!("settings of {service} ({}): {why}; see `orama service status`", change.as_str());
         self.facts
             .report_alarm(&alarm, detail.as_ref().filter(|_| has_failed).or(failure.as_ref()).map(text));
-        self.facts.set_progress(&service, sequence, change, detail.or(failure.clone()));
+        self.facts.publish_progress(PUBLISHER, &service, sequence, change, detail.or(failure.clone()));
         failure.is_none()
     }
 
@@ -293,7 +295,7 @@ impl Actor for SettingsActor {
     fn started(&mut self, context: &mut Self::Context) {
         let facts = &self.setup.facts;
         context.add_message_stream(on_change(facts, facts.statements().changes(), Reconcile));
-        context.add_message_stream(on_change(facts, facts.secrets().0.credentials.subscribe(), Reconcile));
+        context.add_message_stream(on_change(facts, facts.secrets().watch_credentials(), Reconcile));
         context.add_message_stream(on_change(facts, facts.watch_machines(), Place));
         context.spawn(Rc::clone(&self.setup).alternate_while_locked().into_actor(self));
     }
@@ -334,7 +336,7 @@ impl Handler<Reconcile> for SettingsActor {
         let is_worker = setup.facts.is_worker(&node_id);
         let plan =
             setup.state.step(|machine| machine.step(&latest, &node_id, is_worker, &setup.runs.borrow()));
-        plan.settings.into_iter().for_each(|settings| setup.facts.set_settings(settings));
+        plan.settings.into_iter().for_each(|settings| setup.facts.publish_settings(PUBLISHER, settings));
         setup.changes.send_replace(plan.changes);
         plan.profiles.iter().for_each(|report| setup.publish_credentials(report));
         let reported = async move {

@@ -23,15 +23,19 @@ pub(crate) use peers::for_peers;
 use crate::custody::Record;
 use crate::describe;
 use crate::facts::Facts;
+use crate::facts::ledger::Ledger;
+pub use crate::facts::ledger::messages::AcceptError;
+use crate::facts::ledger::messages::{
+    Accept, DropSecrets, GetRelease, GetReport, MarkDone, ObeyFinalize, StatementsLink,
+};
+use crate::facts::ledger::store::Stored;
+pub use crate::facts::ledger::{Accepted, Statements};
 use crate::finalize::{FinalizeError, Finalizer};
-use crate::ledger::Ledger;
-pub use crate::ledger::messages::AcceptError;
-use crate::ledger::messages::{Accept, DropSecrets, GetRelease, GetReport, MarkDone, ObeyFinalize, Writer};
-use crate::ledger::store::Stored;
-pub use crate::ledger::{Accepted, Statements};
 use crate::lifecycle::Load;
 use crate::ports::SlotFailure;
 use crate::supervise::{Link, Outlet, RestartBook, in_turn, supervise_forever};
+
+crate::facts::claim_publisher!(Statements);
 
 /// Access to the header, where the node records its owner.
 pub(crate) trait Header {
@@ -61,7 +65,7 @@ impl Header for VolumeHeader {
         Box::pin(async move {
             let written = self.record.write_successions(text.clone()).await;
             written.map_err(|error| AcceptError::Header(describe(&error)))?.map_err(Refusal::from)?;
-            self.facts.set_successions(Some(text));
+            self.facts.publish_successions(PUBLISHER, text);
             Ok(())
         })
     }
@@ -76,7 +80,7 @@ pub(crate) struct StatementsActor {
     pub ask_every: Duration,
 }
 
-impl Writer for Link<StatementsActor> {}
+impl StatementsLink for Link<StatementsActor> {}
 
 /// Starts the actor, which reads the volume on [`Load`]. `wallet` is the founder's wallet.
 pub fn start(
@@ -96,7 +100,7 @@ pub fn start(
 impl StatementsActor {
     pub fn supervise(self, book: &RestartBook) -> Outlet<Load> {
         let link = Link::<Self>::default();
-        self.statements.0.writer.get_or_init(|| Box::new(link.clone()));
+        self.statements.0.link.get_or_init(|| Box::new(link.clone()));
         supervise_forever("statements", &link, book, move || {
             // After a panic the disk may hold statements that were never published, so load them again.
             if self.facts.node().volume_ready {
@@ -108,7 +112,7 @@ impl StatementsActor {
     }
 
     fn load(&self) {
-        self.statements.load();
+        self.statements.load(PUBLISHER);
         self.finalizer.load(&self.facts);
     }
 
@@ -126,9 +130,9 @@ impl StatementsActor {
         let statements = self.statements;
         let written = orama_runtime::blocking(move || {
             let volume_root = statements.open_volume().ok_or(AcceptError::Locked)?;
-            statements.ensure_listed(volume_root)?;
+            statements.ensure_listed(PUBLISHER, volume_root)?;
             let (result, changed) = decide(&statements.ledger())?;
-            changed.into_iter().try_for_each(|stored| statements.put(volume_root, stored))?;
+            changed.into_iter().try_for_each(|stored| statements.put(PUBLISHER, volume_root, stored))?;
             Ok(result)
         });
         written.await.unwrap_or(Err(AcceptError::Panicked))

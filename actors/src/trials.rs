@@ -30,6 +30,8 @@ use crate::settings::{
 };
 use crate::supervise::{Link, Outlet, RestartBook, supervise_forever, until_answered};
 
+crate::facts::claim_publisher!(Trials);
+
 /// How long peers have to answer on a new network before the node reverts to the old one.
 pub const NETWORK_TRIAL: Duration = Duration::from_secs(60);
 /// How long a service must stay healthy with a new profile on the first nodes. The other timeouts of a
@@ -92,7 +94,7 @@ impl<P: Peers + 'static> TrialsActor<P> {
                 changes.get(trial).is_some_and(|change| change.sequence == machine.change.sequence);
             is_wanted || setup.runs.borrow().contains_key(trial)
         });
-        setup.facts.edit_turns(|turns| turns.retain(|trial, _| self.machines.contains_key(trial)));
+        setup.facts.edit_turns(PUBLISHER, |turns| turns.retain(|trial, _| self.machines.contains_key(trial)));
         for (trial, change) in changes {
             if let Some(limit) = setup.limit(&trial).filter(|_| !self.machines.contains_key(&trial)) {
                 self.add(Machine::start(change, limit), context);
@@ -140,7 +142,7 @@ impl<P: Peers + 'static> TrialsActor<P> {
                 let reported = async move { until_answered(|| setup.settings.ask(Reconcile)).await };
                 context.spawn(reported.into_actor(self).map(move |(), actor, context| {
                     actor.setup.runs.send_modify(|runs| drop(runs.remove(&trial)));
-                    actor.setup.facts.edit_turns(|turns| drop(turns.remove(&trial)));
+                    actor.setup.facts.edit_turns(PUBLISHER, |turns| drop(turns.remove(&trial)));
                     actor.machines.remove(&trial);
                     actor.follow_changes(context);
                 }));
@@ -190,7 +192,7 @@ impl<P: Peers> Setup<P> {
     }
 
     fn show(&self, trial: Trial, turn: Turn) {
-        self.facts.edit_turns(|turns| {
+        self.facts.edit_turns(PUBLISHER, |turns| {
             if let (Trial::Network, Turn::Waiting(why)) = (&trial, &turn)
                 && turns.get(&trial) != Some(&turn)
             {
@@ -221,7 +223,7 @@ impl<P: Peers> Setup<P> {
     /// at its next start.
     fn restart(&self, active: &Active, why: String) {
         let name = &active.policy.name;
-        self.facts.set_active(active.clone());
+        self.facts.publish_trial_profile(PUBLISHER, active.clone());
         if self.facts.services().get(name).is_some_and(|status| !is_stopped(status))
             && let Err(error) = self.services.tell(RestartServiceBecause { name: name.clone(), why })
         {
@@ -272,7 +274,7 @@ impl<P: Peers + 'static> Actor for TrialsActor<P> {
     fn started(&mut self, context: &mut Self::Context) {
         let setup = Rc::clone(&self.setup);
         let runs = setup.runs.borrow().clone();
-        setup.facts.edit_turns(|turns| turns.retain(|trial, _| runs.contains_key(trial)));
+        setup.facts.edit_turns(PUBLISHER, |turns| turns.retain(|trial, _| runs.contains_key(trial)));
         for (trial, Run { change, outcome }) in runs {
             let limit = setup.limit(&trial).unwrap_or_default();
             self.add(Machine::resume(change, outcome, limit, orama_runtime::now()), context);

@@ -15,7 +15,7 @@ use orama_volume::{
 use orama_wallet::Address;
 use tokio::sync::{Mutex, mpsc};
 
-use crate::facts::{ApiToken, Facts, Identity, Scope};
+use crate::facts::{Facts, Identity};
 use crate::lifecycle::machine::Event;
 use crate::lifecycle::{BootEvent, Load};
 use crate::ports::Console;
@@ -42,6 +42,8 @@ pub use owner::{CosignedUnlock, GetChallenge, GetGenesisKey, OwnerRejection, Own
 pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};
 pub use recovery::GetRecoveryKey;
 pub use scrub::scrub_periodically;
+
+crate::facts::claim_publisher!(Unlock);
 
 /// The actors that this one sends messages to.
 #[derive(Clone)]
@@ -178,7 +180,7 @@ impl Handler<Unlock> for UnlockActor {
 
     fn handle(&mut self, Unlock { state }: Unlock, _: &mut Self::Context) -> Self::Result {
         if let Ok(key) = orama_mesh::PrivateKey::from_base64(state.wireguard.private_key.expose()) {
-            self.links.facts.set_wireguard_key(key.public());
+            self.links.facts.publish_wireguard_key(PUBLISHER, key.public());
         }
         // Apply the limits on peers before the volume's services start. A failure only raises an alarm,
         // because staying locked would not fix it.
@@ -235,7 +237,7 @@ impl Handler<Mount> for UnlockActor {
             let (token, genuine) = result?;
             // Use the token even if the header was tampered with: it comes from the volume, and the operator
             // needs it to investigate.
-            actor.take_token(&token);
+            actor.links.facts.publish_volume_tokens(PUBLISHER, &token, actor.volume.root());
             genuine
         });
         Box::pin(verified.and_then(|(), actor, _| actor.load().map(|(), _, _| Ok(()))))
@@ -251,7 +253,7 @@ impl Handler<Provision> for UnlockActor {
         let client = self.client(&setup.private_key);
         let (node_id, wg_ip) = (setup.node_id.clone(), setup.address.addr());
         let identity = Identity { node_id, wg_ip, first: setup.first };
-        links.facts.set_wireguard_key(setup.private_key.public());
+        links.facts.publish_wireguard_key(PUBLISHER, setup.private_key.public());
         let successions = setup.successions.clone();
         self.is_closed = false;
         let work = async move {
@@ -262,10 +264,9 @@ impl Handler<Provision> for UnlockActor {
             Ok::<_, ProvisionError>(token)
         };
         Box::pin(work.into_actor(self).and_then(|token, actor, _| {
-            actor.links.facts.set_successions(successions);
-            actor.links.facts.set_identity(identity);
-            actor.take_token(&token);
-            actor.links.facts.set_enrolled_now();
+            actor.links.facts.publish_provisioned(PUBLISHER, identity, successions);
+            actor.links.facts.publish_volume_tokens(PUBLISHER, &token, actor.volume.root());
+            actor.links.facts.publish_enrolled_now(PUBLISHER);
             actor.load().map(|(), actor, _| {
                 // This actor notifies the boot actor itself, since the node is enrolled even if the sender of
                 // `Provision` is gone.
@@ -281,7 +282,7 @@ impl Handler<Close> for UnlockActor {
 
     fn handle(&mut self, _: Close, _: &mut Self::Context) -> Self::Result {
         self.is_closed = true;
-        self.links.facts.set_volume_ready(false);
+        self.links.facts.publish_volume_ready(PUBLISHER, false);
         let (volume, facts) = (Arc::clone(&self.volume), self.links.facts.clone());
         let closed = orama_runtime::blocking(move || {
             // This is the last chance to repair the key slots, since their copies are only in memory.
@@ -310,13 +311,6 @@ fn close_when_idle(volume: &dyn DataVolume) -> Result<(), CloseError> {
             }
             closed => return closed,
         }
-    }
-}
-
-impl UnlockActor {
-    fn take_token(&self, token: &AgentToken) {
-        self.links.facts.secrets().read_first_token(self.volume.root());
-        self.links.facts.set_api_token(ApiToken { digest: token.sha256(), scope: Scope::Full });
     }
 }
 

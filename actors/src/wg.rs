@@ -22,6 +22,8 @@ mod reach;
 
 pub(crate) use reach::Limits;
 
+crate::facts::claim_publisher!(Wg);
+
 /// Name of the interface on a node.
 pub const INTERFACE: &str = "orama0";
 

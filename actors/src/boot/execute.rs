@@ -10,10 +10,10 @@ use futures_util::future::join;
 use orama_volume::{LeaveError, Probe, ProbeError};
 
 use super::close::{close_volume, stop_services};
-use super::{BootActor, Enrolled, Links};
+use super::{BootActor, Enrolled, Links, PUBLISHER};
 use crate::custody::{AnnounceReboot, MAY_BE_LEFT, WITHDRAW_LIMIT, WithdrawShares};
 use crate::describe;
-use crate::facts::{ApiToken, Identity, Scope};
+use crate::facts::Identity;
 use crate::lifecycle::machine::{Event, Exit, Found, Phase};
 use crate::supervise::until_answered;
 use crate::unlock::{Mount, MountProblem, Unlock};
@@ -68,11 +68,7 @@ impl BootActor {
         }
         let node_id = state.node_id.clone();
         let identity = Identity { node_id: node_id.clone(), wg_ip: address, first: state.first };
-        self.links.facts.set_successions(state.successions.clone());
-        self.links.facts.set_identity(identity);
-        let token = ApiToken { digest: state.agent_token_sha256, scope: Scope::ReadOnly };
-        self.links.facts.set_api_token(token);
-        self.links.facts.secrets().set_first_token(state.first_token_sha256);
+        self.links.facts.publish_header(PUBLISHER, identity, state);
         self.enrolled = Some(enrolled);
         Event::Probed(Found::Enrolled { node_id })
     }

@@ -16,7 +16,9 @@ use super::committee;
 use super::newcomers::{Informant, PeerDismissals, PeerMembers};
 use super::presence::{self, Candidates};
 use super::record::{PeersChange, Record};
-use super::{CustodyActor, Dismiss, Expel, GetClusterSecret, MayLeave, Meet, PeersProblem, SetPeers};
+use super::{
+    CustodyActor, Dismiss, Expel, GetClusterSecret, MayLeave, Meet, PUBLISHER, PeersProblem, SetPeers,
+};
 use crate::describe;
 use crate::facts::{Departure, Member};
 use crate::supervise::Link;
@@ -31,11 +33,11 @@ impl Handler<SetPeers> for CustodyActor {
         let taken = self.take(async move |record: &Record| {
             let is_dismissed = record.is_dismissed_by(list.dismissals.clone()).await;
             let is_dismissed = is_dismissed.map_err(PeersProblem::Record)?;
-            record.write_peers(list).await.inspect(|_| facts.set_dismissed(is_dismissed))
+            record.write_peers(list).await.inspect(|_| facts.publish_dismissed(PUBLISHER, is_dismissed))
         });
         Box::pin(taken.map(move |taken, actor, _| {
             taken?;
-            actor.links.facts.set_listed();
+            actor.links.facts.publish_listed(PUBLISHER);
             Ok(revision)
         }))
     }
@@ -139,9 +141,9 @@ impl CustodyActor {
         };
         Box::pin(taken.into_actor(self).map(move |result, actor, context| {
             let ((candidates, seats), (members, departed), (known, first)) = result?;
-            actor.links.facts.set_members(members, departed);
+            actor.links.facts.publish_members(PUBLISHER, members, departed);
             if first == Some(true) {
-                actor.links.facts.set_first();
+                actor.links.facts.publish_first(PUBLISHER);
             }
             if let Some(open) = actor.open.as_mut() {
                 (open.candidates, open.seats, open.peers_revision) = (candidates, seats, known);

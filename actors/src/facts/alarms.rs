@@ -9,7 +9,7 @@ use super::{ALARMS_MAX, Facts};
 use crate::supervise::lock;
 
 /// The active alarms, oldest first, each with the time at which it expires, if it does.
-pub(super) type Standing = Vec<(NamedAlarm, Option<Instant>)>;
+pub(super) type ActiveAlarms = Vec<(NamedAlarm, Option<Instant>)>;
 
 impl Facts {
     /// Raises an alarm that stays until the next boot. Raising the same text again has no effect.
@@ -45,28 +45,28 @@ impl Facts {
     }
 
     fn put_alarm(&self, alarm: NamedAlarm, until: Option<Instant>) {
-        let mut standing = lock(&self.0.alarms);
-        match standing.iter().position(|(known, _)| known.name == alarm.name) {
-            Some(index) => standing[index] = (alarm, until),
-            None if standing.len() < ALARMS_MAX => {
+        let mut active = lock(&self.0.alarms);
+        match active.iter().position(|(known, _)| known.name == alarm.name) {
+            Some(index) => active[index] = (alarm, until),
+            None if active.len() < ALARMS_MAX => {
                 tracing::error!("alarm: {}", alarm.text);
-                standing.push((alarm, until));
+                active.push((alarm, until));
             }
             None => {}
         }
-        self.publish_alarms(&standing);
+        self.publish_alarms(&active);
     }
 
     fn clear_alarms(&self, is_over: impl Fn(&NamedAlarm, Option<Instant>) -> bool) {
-        let mut standing = lock(&self.0.alarms);
-        for (alarm, _) in standing.extract_if(.., |(alarm, until)| is_over(alarm, *until)) {
+        let mut active = lock(&self.0.alarms);
+        for (alarm, _) in active.extract_if(.., |(alarm, until)| is_over(alarm, *until)) {
             tracing::info!("resolved: {}", alarm.text);
         }
-        self.publish_alarms(&standing);
+        self.publish_alarms(&active);
     }
 
-    fn publish_alarms(&self, standing: &Standing) {
-        let texts: Vec<String> = standing.iter().map(|(alarm, _)| alarm.text.clone()).collect();
+    fn publish_alarms(&self, active: &ActiveAlarms) {
+        let texts: Vec<String> = active.iter().map(|(alarm, _)| alarm.text.clone()).collect();
         self.0.node.send_if_modified(|node| std::mem::replace(&mut node.alarms, texts) != node.alarms);
     }
 }

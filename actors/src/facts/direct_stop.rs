@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 use futures_util::future::LocalBoxFuture;
 
 use super::Facts;
+use super::publisher::{self, Publisher};
 
 /// A function that stops all services. The string is the reason for the stop.
 type StopAll = dyn Fn(Facts, String) -> LocalBoxFuture<'static, ()> + Send + Sync;
@@ -15,7 +16,7 @@ pub(super) struct DirectStop(OnceLock<Box<StopAll>>);
 
 impl Facts {
     /// Called once, when the actors of the individual services are started.
-    pub(crate) fn set_direct_stop(&self, stop: Box<StopAll>) {
+    pub(crate) fn publish_direct_stop(&self, _: Publisher<publisher::Services>, stop: Box<StopAll>) {
         self.0.direct_stop.0.get_or_init(|| stop);
     }
 

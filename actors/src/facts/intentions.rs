@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::Facts;
+use super::publisher::{self, Publisher};
 
 #[derive(Default)]
 pub(super) struct Intentions {
@@ -23,13 +24,13 @@ impl Facts {
         is_dismissed.load(Ordering::SeqCst) || has_leave_command.load(Ordering::SeqCst)
     }
 
-    /// Written by the custody actor: whether the last list of peers held the owner's dismissal of this node.
-    pub(crate) fn set_dismissed(&self, is_dismissed: bool) {
+    /// Publishes whether the last list of peers held the owner's dismissal of this node.
+    pub(crate) fn publish_dismissed(&self, _: Publisher<publisher::Custody>, is_dismissed: bool) {
         self.0.intentions.is_dismissed.store(is_dismissed, Ordering::SeqCst);
     }
 
-    /// Written when the node begins to carry out a `leave` command.
-    pub(crate) fn set_leave_command(&self) {
+    /// Called when the node begins to carry out a `leave` command.
+    pub(crate) fn publish_leave_command(&self, _: Publisher<publisher::Membership>) {
         self.0.intentions.has_leave_command.store(true, Ordering::SeqCst);
     }
 

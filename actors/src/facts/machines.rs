@@ -8,6 +8,7 @@ use orama_wallet::invite::is_for_worker;
 use tokio::sync::watch;
 
 use super::Facts;
+use super::publisher::{self, Publisher};
 use crate::admission::Door;
 
 /// The name of the gateway service. On a worker, that service only forwards connections.
@@ -69,14 +70,25 @@ impl Facts {
         self.0.machines.subscribe()
     }
 
-    /// Edits the machines and notifies the settings actor, which then recomputes the placement.
-    pub(crate) fn edit_machines(&self, edit: impl FnOnce(&mut Machines)) {
-        self.0.machines.send_modify(edit);
+    /// Publishes the other nodes and the admission rules. The settings actor then recomputes the placement.
+    pub(crate) fn publish_machines(
+        &self,
+        _: Publisher<publisher::Custody>,
+        others: BTreeMap<String, Machine>,
+        door: Option<Door>,
+    ) {
+        self.0.machines.send_modify(|machines| (machines.others, machines.door) = (others, door));
     }
 
-    /// Written by the unlock actor, before the volume is ready.
-    pub fn set_wireguard_key(&self, key: PublicKey) {
-        self.edit_machines(|machines| machines.own_key = Some(key.to_string()));
+    /// Called before the volume is ready.
+    pub(crate) fn publish_wireguard_key(&self, _: Publisher<publisher::Unlock>, key: PublicKey) {
+        self.0.machines.send_modify(|machines| machines.own_key = Some(key.to_string()));
+    }
+
+    /// Notifies the watchers of the machines without changing a fact, so that the settings actor recomputes
+    /// the placement.
+    pub(crate) fn request_placement(&self) {
+        self.0.machines.send_modify(|_| ());
     }
 }
 

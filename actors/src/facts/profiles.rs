@@ -1,5 +1,6 @@
 //! Each service's current profile, and the nodes on which it runs. The settings actor writes these. The
-//! trials actor writes whose turn it is, and a service's profile during its trial.
+//! trials actor writes whose turn it is. Two facts are [`Layered`]: a trial overrides a service's profile,
+//! and a new list of peers overrides the workers, each until the settings actor publishes that fact again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,20 +13,24 @@ use orama_protocol::roles::NodeRole;
 use orama_protocol::trials::{PeerState, Trial, Turn};
 use tokio::sync::watch;
 
+use super::layered::Layered;
+use super::placement::Placement;
+use super::publisher::{self, Publisher};
 use super::{Facts, GATEWAY, Member, REGISTRY};
 use crate::lifecycle::machine::Phase;
-use crate::placement::Placement;
 
 #[derive(Default)]
 pub struct Profiles {
     services: BTreeMap<String, Entry>,
     placement: Placement,
+    /// The sources of `placement.workers`.
+    workers: Layered<BTreeSet<String>>,
     turns: BTreeMap<Trial, Turn>,
 }
 
 struct Entry {
     release: Arc<ReleaseProfile>,
-    active: Active,
+    active: Layered<Active>,
     /// The progress of a profile change. `profiles_in_use` adds the fields that `active` and the placement
     /// decide.
     progress: ProfileInUse,
@@ -119,8 +124,8 @@ impl Facts {
         let report = |(name, entry): (&String, &Entry)| {
             let mut in_use = ProfileInUse {
                 run: profiles.placement.runs_on(&node_id, name),
-                mode: entry.active.mode().into(),
-                revision: entry.active.revision.clone(),
+                mode: entry.active.get().mode().into(),
+                revision: entry.active.get().revision.clone(),
                 ..entry.progress.clone()
             };
             let turn = profiles.turns.get(&Trial::Profile(name.clone()));
@@ -153,7 +158,11 @@ impl Facts {
         Some(PeerState { profile, healthy: is_healthy && stays_up })
     }
 
-    pub(crate) fn edit_turns(&self, edit: impl FnOnce(&mut BTreeMap<Trial, Turn>)) {
+    pub(crate) fn edit_turns(
+        &self,
+        _: Publisher<publisher::Trials>,
+        edit: impl FnOnce(&mut BTreeMap<Trial, Turn>),
+    ) {
         self.0.profiles.send_if_modified(|profiles| {
             edit(&mut profiles.turns);
             false
@@ -161,36 +170,60 @@ impl Facts {
     }
 
     pub(crate) fn active(&self, service: &str) -> Option<Active> {
-        self.0.profiles.borrow().services.get(service).map(|entry| entry.active.clone())
+        self.0.profiles.borrow().services.get(service).map(|entry| entry.active.get().clone())
     }
 
-    pub(crate) fn add_profile(&self, release: Arc<ReleaseProfile>, active: Active) {
+    pub(crate) fn add_profile(
+        &self,
+        _: Publisher<publisher::Settings>,
+        release: Arc<ReleaseProfile>,
+        active: Active,
+    ) {
         let progress = ProfileInUse { base: release.sha256(), ..ProfileInUse::default() };
         self.0.profiles.send_modify(|profiles| {
-            profiles.services.insert(release.service.clone(), Entry { release, active, progress });
+            profiles
+                .services
+                .insert(release.service.clone(), Entry { release, active: Layered::new(active), progress });
         });
     }
 
-    pub(crate) fn set_active(&self, active: Active) {
+    /// Publishes the profile that the volume has stored for a service.
+    pub(crate) fn publish_stored_profile(&self, _: Publisher<publisher::Settings>, active: Active) {
+        self.edit_active(active, Layered::set_base);
+    }
+
+    /// Publishes the profile that a trial switches to, or reverts to.
+    pub(crate) fn publish_trial_profile(&self, _: Publisher<publisher::Trials>, active: Active) {
+        self.edit_active(active, Layered::set_changed);
+    }
+
+    fn edit_active(&self, active: Active, set: fn(&mut Layered<Active>, Active)) {
         self.0.profiles.send_modify(|profiles| {
             if let Some(entry) = profiles.services.get_mut(&active.policy.name) {
-                entry.active = active;
+                set(&mut entry.active, active);
             }
         });
     }
 
-    /// Returns whether the service had other credentials before.
-    pub(crate) fn set_credentials(&self, service: &str, values: &Values) -> bool {
+    /// Gives the service's current profile these credentials. Returns whether it had other ones before.
+    pub(crate) fn publish_credentials(
+        &self,
+        _: Publisher<publisher::Settings>,
+        service: &str,
+        values: &Values,
+    ) -> bool {
         self.0.profiles.send_if_modified(|profiles| {
-            let entry = profiles.services.get_mut(service);
-            entry.is_some_and(|entry| {
-                std::mem::replace(&mut entry.active.credentials, values.clone()) != *values
-            })
+            let Some(Entry { active, .. }) = profiles.services.get_mut(service) else { return false };
+            let before = active.get().clone();
+            let is_changed = before.credentials != *values;
+            active.set_base(Active { credentials: values.clone(), ..before });
+            is_changed
         })
     }
 
-    pub(crate) fn set_progress(
+    pub(crate) fn publish_progress(
         &self,
+        _: Publisher<publisher::Settings>,
         service: &str,
         sequence: u64,
         change: ProfileChange,
@@ -204,14 +237,17 @@ impl Facts {
         });
     }
 
-    pub(crate) fn set_workers(&self, workers: BTreeSet<String>) {
+    pub(crate) fn publish_workers(&self, _: Publisher<publisher::Custody>, workers: BTreeSet<String>) {
         self.0.profiles.send_if_modified(|profiles| {
+            profiles.workers.set_changed(workers);
+            let workers = profiles.workers.get().clone();
             std::mem::replace(&mut profiles.placement.workers, workers) != profiles.placement.workers
         });
     }
 
-    pub(crate) fn set_placement(&self, placement: Placement) {
+    pub(crate) fn publish_placement(&self, _: Publisher<publisher::Settings>, placement: Placement) {
         self.0.profiles.send_if_modified(|profiles| {
+            profiles.workers.set_base(placement.workers.clone());
             std::mem::replace(&mut profiles.placement, placement) != profiles.placement
         });
     }

@@ -1,24 +1,25 @@
-//! The state of the node's secrets that other actors may read. The secrets actor writes it, unless a setter
-//! says otherwise.
+//! The state of the node's secrets that other actors may read. The secrets actor writes it, except for the
+//! enrollment's token, which `identity.rs` publishes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use orama_config::settings::credentials::Values;
 use orama_protocol::rotation::NodeSecrets;
 use orama_protocol::statement::OwnerStatement;
-use orama_volume::vault::Vault;
 use orama_wallet::Address;
 use tokio::sync::watch;
 
-use super::{ApiToken, Scope};
+use super::ApiToken;
+use super::layered::Layered;
+use super::publisher::{self, Publisher};
 use crate::opaque::Opaque;
 use crate::supervise::lock;
 
 /// A cloneable handle; all clones see the same state.
 #[derive(Clone, Default)]
-pub struct Secrets(pub(crate) Arc<Shared>);
+pub struct Secrets(Arc<Shared>);
 
 #[derive(Default)]
 pub(crate) struct Shared {
@@ -31,7 +32,7 @@ pub(crate) struct Shared {
     pub proofs: watch::Sender<BTreeMap<String, Address>>,
     /// The credentials that a worker has fetched, by service, with the hash of the settings they belong to.
     pub credentials: watch::Sender<(String, BTreeMap<String, Values>)>,
-    first_token: Mutex<Option<ApiToken>>,
+    first_token: Mutex<Layered<Option<ApiToken>>>,
 }
 
 impl Secrets {
@@ -43,20 +44,25 @@ impl Secrets {
     /// Returns the token from enrollment. Node files and recovery files contain it, so their tunnels keep
     /// using it after a rotation.
     pub fn first_token(&self) -> Option<ApiToken> {
-        lock(&self.0.first_token).clone()
+        self.first_token_layers().get().clone()
     }
 
-    /// Written by the boot actor, from the header.
-    pub fn set_first_token(&self, digest: Option<[u8; 32]>) {
-        *lock(&self.0.first_token) = digest.map(|digest| ApiToken { digest, scope: Scope::ReadOnly });
+    pub(super) fn first_token_layers(&self) -> MutexGuard<'_, Layered<Option<ApiToken>>> {
+        lock(&self.0.first_token)
     }
 
-    /// Reads the enrollment's token from the volume, replacing the header's digest. The unlock actor calls
-    /// this.
-    pub(crate) fn read_first_token(&self, volume_root: &Path) {
-        let token = Vault::at(volume_root).agent_token().ok();
-        *lock(&self.0.first_token) =
-            token.map(|token| ApiToken { digest: token.sha256(), scope: Scope::Full });
+    /// Gives the secrets actor write access to its state.
+    pub(crate) fn state(&self, _: Publisher<publisher::Secrets>) -> &Shared {
+        &self.0
+    }
+
+    /// Returns the issuer of the secrets that the peer with this WireGuard key has proven to hold.
+    pub(crate) fn proven_issuer(&self, key: &str) -> Option<Address> {
+        self.0.proofs.borrow().get(key).copied()
+    }
+
+    pub(crate) fn watch_credentials(&self) -> watch::Receiver<(String, BTreeMap<String, Values>)> {
+        self.0.credentials.subscribe()
     }
 
     pub(crate) fn fetched_credentials(&self, settings: &OwnerStatement) -> BTreeMap<String, Values> {

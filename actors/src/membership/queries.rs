@@ -9,7 +9,7 @@ use orama_protocol::replicas::{ReplicaSurvey, Survey};
 use super::client::{GroupClient, unix_seconds};
 use super::machine::Duty;
 use super::reconciler::{Group, never_restart};
-use super::{AGREE_LIMIT, CommonServices};
+use super::{AGREE_LIMIT, CommonServices, PUBLISHER};
 
 const LEAVE_RETRY: Duration = Duration::from_secs(1);
 
@@ -66,7 +66,7 @@ impl CommonServices {
         if self.facts.variables().is_none() {
             return;
         }
-        self.facts.set_leave_command();
+        self.facts.publish_leave_command(PUBLISHER);
         let each = self.running().map(async |client| {
             let service = client.service().to_owned();
             let mut group = Group::new(client, self, AGREE_LIMIT, Default::default());

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::client::{GroupClient, unix_seconds};
 use super::machine::{self, Action, Duty, Peer, Replies, RoleSchedule, SeatMarks, State, View};
-use super::{CommonServices, wipe};
+use super::{CommonServices, PUBLISHER, wipe};
 use crate::custody::Expel;
 use crate::describe;
 use crate::facts::{Departure, Identity, Member, NodeFacts, Profiles};
@@ -267,7 +267,7 @@ impl Group {
             Action::Warn(text) => tracing::warn!("{text}"),
             Action::Alarm(kind, text) => facts.report_alarm(&format!("{kind}-{name}"), text.clone()),
             Action::Event(kind, text) => facts.set_alarm_for(&format!("{kind}-{name}"), text, EVENT_ALARM),
-            Action::PublishVoters(voters) => facts.set_voters(name, voters.clone()),
+            Action::PublishVoters(voters) => facts.publish_voters(PUBLISHER, name, voters.clone()),
             Action::Compare { leader } => {
                 if let Err(why) = self.client.compare(leader, true).await {
                     tracing::debug!("cannot compare the replicas of {name}: {why}");
@@ -277,8 +277,7 @@ impl Group {
             Action::MarkBootstrap => self.seat.begin().map_err(|error| describe(&error))?,
             Action::MarkLeft(part) => {
                 self.seat.set_left(*part).map_err(|error| describe(&error))?;
-                // This empty edit notifies the settings actor, which then recomputes the placement.
-                facts.edit_machines(|_| ());
+                facts.request_placement();
             }
             Action::Store(record) => self.store(record)?,
             Action::RestoreRecord => {

@@ -13,8 +13,10 @@ use orama_wallet::invite::{Invite, SignedInvite};
 use orama_wallet::statement::Admission;
 
 use super::*;
+use crate::admission::Door;
 use crate::admission::invited::{self, HOLDER, OWNER, key};
-use crate::facts::Identity;
+use crate::facts::publisher::Publisher;
+use crate::facts::{Identity, Machine};
 use crate::registry::Registry;
 use crate::revisions::{self, MeshPeers, PROFILE_TRIAL, Shipped};
 use crate::service::seat::Seat;
@@ -145,7 +147,11 @@ async fn only_the_owner_gives_a_machine_the_cluster_secret() {
 #[actix::test]
 async fn a_node_that_joins_after_a_rotation_sends_no_password_until_it_knows_the_roles() {
     let node = Node::new();
-    node.facts.secrets().0.status.send_replace(Some(NodeSecrets { epoch: 1, ..NodeSecrets::default() }));
+    node.facts
+        .secrets()
+        .state(Publisher::for_test())
+        .status
+        .send_replace(Some(NodeSecrets { epoch: 1, ..NodeSecrets::default() }));
     let is_asked = || may_ask(&node.facts, &id(BY_OWNER), REGISTRY);
     assert!(!is_asked());
     let nodes = [(id(BY_OWNER), wireguard(BY_OWNER).to_string())].into();

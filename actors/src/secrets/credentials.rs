@@ -17,7 +17,7 @@ use orama_protocol::statement::Body as _;
 use orama_wallet::{sealed_from_text, sealed_to_text};
 use zeroize::Zeroizing;
 
-use super::{Apply, Issue, SecretsActor, SecretsError, ask, key_of, store};
+use super::{Apply, Issue, PUBLISHER, SecretsActor, SecretsError, ask, key_of, store};
 use crate::describe;
 use crate::facts::{Facts, Member};
 use crate::peers::{self, RoundRobin};
@@ -78,7 +78,9 @@ pub(super) async fn follow(facts: Facts) {
         holders.retain(|member| member.is_node && !facts.is_worker(&member.node_id));
         if let Some(holder) = turns.next(&holders, 1).pop() {
             match fetch(&facts, &holder, &settings).await.map_err(|error| describe(&*error)) {
-                Ok(values) => _ = facts.secrets().0.credentials.send_replace((settings, values)),
+                Ok(values) => {
+                    _ = facts.secrets().state(PUBLISHER).credentials.send_replace((settings, values))
+                }
                 Err(_) if failures < QUIET_FAILURES => failures += 1,
                 Err(why) => facts.set_alarm(ALARM, &format!("cannot get the services' credentials: {why}")),
             }
@@ -108,7 +110,7 @@ async fn fetch(
     let request = ask(facts, Apply(key_of(facts, &holder.node_id)?)).await?;
     let sealed: Option<String> = peers::request(holder.wg_ip, CREDENTIALS).send_json(&request).await?;
     let sealed = sealed_from_text(&sealed.ok_or("it runs an older release")?)?;
-    let volume_root = facts.secrets().0.volume_root.get().ok_or(SecretsError::Locked)?.clone();
+    let volume_root = facts.secrets().state(PUBLISHER).volume_root.get().ok_or(SecretsError::Locked)?.clone();
     let key = orama_runtime::blocking(move || store::node_key(&volume_root)).await??;
     let (settings, values): (String, _) =
         serde_json::from_slice(&orama_wallet::open(&key, &sealed)?).map_err(|_| "its reply is malformed")?;

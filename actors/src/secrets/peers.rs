@@ -13,7 +13,7 @@ use orama_protocol::rotation::GrantRequest;
 use orama_protocol::routes::{CREDENTIALS, GRANT, WAKE};
 
 use super::machine::{Need, Outcome, Rounds};
-use super::{Apply, Issue, Settle, Take, ask, key_of};
+use super::{Apply, Issue, PUBLISHER, Settle, Take, ask, key_of};
 use crate::facts::{Facts, Member};
 use crate::peers::{self, RoundRobin};
 use crate::{describe, roles};
@@ -61,7 +61,7 @@ async fn woken(facts: web::Data<Facts>, node_id: web::Path<String>) -> HttpRespo
 pub(super) async fn reconcile(facts: Facts, pause: Duration) {
     let (mut node, mut profiles, mut machines) =
         (facts.watch(), facts.watch_profiles(), facts.watch_machines());
-    let (mut statements, status) = (facts.statements().changes(), &facts.secrets().0.status);
+    let (mut statements, status) = (facts.statements().changes(), &facts.secrets().state(PUBLISHER).status);
     let (mut stored, mut turns, mut rounds) = (status.subscribe(), RoundRobin::new(), Rounds::default());
     while node.wait_for(|node| node.volume_ready).await.is_ok() {
         let outcome = round(&facts, &mut turns).await;

@@ -8,6 +8,7 @@ use orama_policy::Common;
 use orama_protocol::agent::ServiceState;
 use tokio::time::{sleep, timeout};
 
+use super::PUBLISHER;
 use crate::facts::Facts;
 use crate::services::{OrderError, RestartServiceBecause, ServicesActor};
 use crate::supervise::Link;
@@ -22,7 +23,7 @@ pub(super) fn affected(facts: &Facts, before: &Common, after: &Common) -> BTreeS
 }
 
 pub(super) async fn follow(facts: Facts, services: Link<ServicesActor>) {
-    let outdated = &facts.secrets().0.outdated;
+    let outdated = &facts.secrets().state(PUBLISHER).outdated;
     let mut changes = outdated.subscribe();
     while changes.wait_for(|services| !services.is_empty()).await.is_ok() {
         let is_raft =
@@ -55,7 +56,7 @@ fn uses(facts: &Facts, service: &str, secret: impl Fn(&str) -> bool) -> bool {
 async fn restart(facts: &Facts, services: &Link<ServicesActor>, name: &str) {
     // Each service is removed from the set only when its turn comes, so that an actor restarted after a panic
     // continues with the remaining ones.
-    facts.secrets().0.outdated.send_if_modified(|services| services.remove(name));
+    facts.secrets().state(PUBLISHER).outdated.send_if_modified(|services| services.remove(name));
     loop {
         let state = facts.services().get(name).map(|status| status.state);
         if matches!(

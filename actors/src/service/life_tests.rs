@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
+use crate::facts::publisher::Publisher;
 use crate::run::Run;
 
 const SHORT_GRACE: Duration = Duration::from_millis(40);
@@ -245,7 +246,11 @@ async fn services_whose_actors_have_given_up_are_stopped_in_order_with_their_gra
     let (facts, mut roster) = (Registry::default().facts, Roster { plans: Vec::new(), refused: Vec::new() });
     for (name, after) in [("0", &[][..]), ("1", &["0"])] {
         let [stdout, stderr] = [(); 2].map(|()| std::io::pipe().unwrap().1.into());
-        facts.set_run(name, Some(Run::new(graph.spawn(name, stdout, stderr).unwrap(), None, Arc::default())));
+        facts.publish_run(
+            Publisher::for_test(),
+            name,
+            Some(Run::new(graph.spawn(name, stdout, stderr).unwrap(), None, Arc::default())),
+        );
         roster.plans.push(Arc::new(plan(name, after)));
     }
     let gone = roster.plans.iter().map(|plan| (plan.name.clone(), crate::supervise::Link::default()));
@@ -272,7 +277,7 @@ async fn a_job_that_runs_again_after_a_failure_holds_up_no_service_and_reports_i
     let release =
         serde_json::json!({ "service": "job-0", "text": text, "sets": {}, "signers": [], "threshold": 0 });
     let active = crate::facts::Active { policy, revision: None, credentials: Default::default() };
-    facts.add_profile(Arc::new(serde_json::from_value(release).unwrap()), active);
+    facts.add_profile(Publisher::for_test(), Arc::new(serde_json::from_value(release).unwrap()), active);
     house.start().await;
     house.running("job-0").await;
     house.running("1").await;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use orama_protocol::agent::{LastRestart, ServiceStatus};
 use orama_protocol::alarms::one_line;
 
-use super::ServiceActor;
 use super::machine::{Phase, State};
 use super::reasons::{Wall, mebibytes};
+use super::{PUBLISHER, ServiceActor};
 use crate::facts::Facts;
 use crate::ports::Usage;
 
@@ -40,7 +40,8 @@ impl ServiceActor {
         let alive = matches!(self.state.phase, Phase::Starting | Phase::Running | Phase::Stopping);
         let service = self.run.as_ref().filter(|run| alive && !self.state.is_idle() && run.step.is_none());
         let serves = self.state.unready.is_none() && !self.walls.iter().any(Wall::stops_serving);
-        self.links.facts.set_service(
+        self.links.facts.publish_service(
+            PUBLISHER,
             &self.plan.name,
             ServiceStatus {
                 state: self.state.phase.state(),

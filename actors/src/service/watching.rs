@@ -13,7 +13,7 @@ use super::notify::{Ear, Said};
 use super::probe::{ProbeError, Target};
 use super::reasons::{self, Ending, Limits, Wall};
 use super::verdict::{Failure, Liveness, READY_TIMEOUT, Readiness};
-use super::{Happened, PROBE_EVERY, ReadinessPlan, Run, ServiceActor, probe};
+use super::{Happened, PROBE_EVERY, PUBLISHER, ReadinessPlan, Run, ServiceActor, probe};
 use crate::ports::Exit;
 use crate::run::wait_for_exit;
 
@@ -167,7 +167,7 @@ impl ServiceActor {
                 // This is the exit of an earlier run, which has since been replaced.
                 return;
             }
-            actor.links.facts.set_run(&actor.plan.name, None);
+            actor.links.facts.publish_run(PUBLISHER, &actor.plan.name, None);
             // Check the quota here too, since a service that exits when it cannot write is never sampled at
             // its limit.
             actor.report_quota(&run.child.usage());

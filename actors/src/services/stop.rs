@@ -7,19 +7,21 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::order::{self, Node};
-use super::{Roster, ServiceLinks};
+use super::{PUBLISHER, Roster, ServiceLinks};
 use crate::facts::Facts;
-use crate::run::{collect_leftover, wait_for_exit};
-use crate::service::{ServicePlan, StopInTime};
+use crate::service::{StopInTime, stop_unsupervised};
 use crate::supervise::unless_gone;
 
 /// Lets the shutdown stop these services even if the services actor is no longer restarted.
 pub(super) fn offer_direct_stop(roster: &Roster, links: &ServiceLinks, facts: &Facts) {
     let all = Arc::new((Roster { plans: roster.plans.clone(), refused: Vec::new() }, Arc::clone(links)));
-    facts.set_direct_stop(Box::new(move |facts, why| {
-        let all = Arc::clone(&all);
-        Box::pin(async move { stop_all(&all.0, &all.1, &facts, &why, || false).await })
-    }));
+    facts.publish_direct_stop(
+        PUBLISHER,
+        Box::new(move |facts, why| {
+            let all = Arc::clone(&all);
+            Box::pin(async move { stop_all(&all.0, &all.1, &facts, &why, || false).await })
+        }),
+    );
 }
 
 /// Stops all services in reverse dependency order, but no further one once `is_cancelled` returns true.
@@ -52,15 +54,4 @@ pub(crate) async fn stop_all(
         let Some(stopped) = stopping.next().await else { return };
         left.retain(|node| node.name != stopped);
     }
-}
-
-async fn stop_unsupervised(shipped: &ServicePlan, facts: &Facts) {
-    let Some(run) = facts.run(&shipped.name) else { return };
-    let revised = facts.policy(&shipped.name).map(|policy| ServicePlan::from_policy(&policy));
-    let plan = revised.as_ref().unwrap_or(shipped);
-    if run.child.signal(plan.stop_signal).is_ok() {
-        let _late = tokio::time::timeout(plan.rules.stop_grace, wait_for_exit(&*run.child)).await;
-    }
-    collect_leftover(&run).await;
-    facts.set_run(&plan.name, None);
 }

@@ -12,8 +12,9 @@ use orama_policy::Policy;
 use orama_protocol::profiles::ReleaseProfile;
 use orama_protocol::roles::{CONTROL_PLANE_SECRETS, GATEWAY, NodeRole};
 
+use super::PUBLISHER;
 use crate::facts::Facts;
-use crate::placement::Placement;
+use crate::facts::placement::Placement;
 use crate::roles;
 use crate::service::seat::Seat;
 use crate::services::{RestartServiceBecause, ServicesActor, StartService, StopService};
@@ -128,8 +129,8 @@ impl Release {
         };
         let retiring = self.policies.iter().filter(is_retiring).map(|policy| policy.name.clone()).collect();
         placement.retiring = retiring;
-        facts.set_placement(placement);
-        facts.statements().take_secrets(!is_worker);
+        facts.publish_placement(PUBLISHER, placement);
+        facts.statements().take_secrets(PUBLISHER, !is_worker);
 
         let is_refused = |it: &&Arc<Policy>| {
             settings.assigns(&node_id, &it.name) && !runs_on_worker(settings, &node_id, it)

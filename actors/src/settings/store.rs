@@ -9,6 +9,7 @@ use orama_config::Config;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::PUBLISHER;
 use super::keeper::Keeper;
 use super::kept::{Kept, Seeded, describe_network};
 use crate::describe;
@@ -81,7 +82,7 @@ impl Keeper {
         // The channel decides which signed releases are accepted, so it is never taken from the
         // unauthenticated boot partition.
         kept.update_channel.clone_from(&image.update_channel);
-        facts.set_settings(kept.before_unlock(config));
+        facts.publish_settings(PUBLISHER, kept.before_unlock(config));
         Self {
             is_durable: partition.is_some(),
             image,

@@ -14,6 +14,7 @@ use orama_volume::vault::AGENT_DIRECTORY;
 use super::kept::describe_network;
 use super::*;
 use crate::facts::Identity;
+use crate::facts::publisher::Publisher;
 use crate::supervise::{INTENSITY, RestartBook, supervise};
 use crate::trials::tests::{Quiet, panic_once};
 
@@ -141,7 +142,7 @@ impl Drop for Boot {
 
 impl Boot {
     async fn unlock(self) -> Self {
-        self.facts.statements().load();
+        self.facts.statements().load(Publisher::for_test());
         self.actor.ask(Load).await.unwrap();
         self.facts.set_volume_ready(true);
         self.reconcile().await

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::machine;
 use crate::describe;
-use crate::ledger::{Statements, store};
+use crate::facts::ledger::{Statements, store};
 use crate::peers::{self, RoundRobin};
 
 /// Returns the stored statements as a JSON list, with their secrets encrypted. This call blocks.

@@ -11,7 +11,8 @@ use orama_volume::vault::Vault;
 use orama_wallet::SecretKey;
 
 use super::*;
-use crate::ledger::store;
+use crate::facts::ledger::store;
+use crate::facts::publisher::Publisher;
 
 const CLUSTER: &str = "genesis-key";
 
@@ -31,7 +32,7 @@ fn signed(cluster: &str, sequence: u64, release: &str, secret: Option<&str>) -> 
 fn boot_as(volume: &Path, authority: Authority) -> Statements {
     let statements = Statements::default();
     statements.attach(volume, authority);
-    statements.load();
+    statements.load(Publisher::for_test());
     statements
 }
 
@@ -76,7 +77,7 @@ async fn a_replay_and_a_fork_are_refused_after_a_reboot_and_nothing_is_done_twic
     node.accept(signed(CLUSTER, 3, "1.1", None)).await.unwrap();
     node.mark_done::<Finalize>(2).await.unwrap();
     assert_eq!(held(&boot(volume.path())), Some((3, false)));
-    node.close();
+    node.close(Publisher::for_test());
     assert_eq!(node.accept(signed(CLUSTER, 4, "1.2", None)).await.unwrap_err().status(), 503);
 }
 
@@ -144,7 +145,7 @@ async fn a_worker_holds_statements_without_secrets_until_it_is_promoted() {
     let (demoted, worker) = (boot(first.path()), boot(second.path()));
     demoted.accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
     let whole = for_peers(first.path()).unwrap();
-    worker.take_secrets(false);
+    worker.take_secrets(Publisher::for_test(), false);
     worker.accept_from_peer(parsed(&whole)).await;
     assert_eq!((held(&worker), secret(&boot(second.path()))), (Some((1, false)), None));
 
@@ -153,7 +154,7 @@ async fn a_worker_holds_statements_without_secrets_until_it_is_promoted() {
     assert_eq!(held(&control_plane), None, "a worker cannot make it miss the secret");
 
     worker.mark_done::<Finalize>(1).await.unwrap();
-    worker.take_secrets(true);
+    worker.take_secrets(Publisher::for_test(), true);
     worker.accept_from_peer(parsed(&whole)).await;
     assert_eq!((held(&worker), secret(&worker)), (Some((1, true)), Some("hunter2".into())));
 
@@ -206,7 +207,7 @@ async fn after_a_panic_the_actor_continues_with_what_is_stored() {
         assert_ne!(calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed), 1, "the header broke");
         std::future::ready(Ok(Authority::owner(owner().public_key().address(), CLUSTER)))
     });
-    node.load();
+    node.load(Publisher::for_test());
     node.accept(signed(CLUSTER, 2, "1.0", None)).await.unwrap();
     assert!(matches!(node.accept(signed(CLUSTER, 3, "1.1", None)).await, Err(AcceptError::Panicked)));
     assert_eq!(held(&node), Some((2, false)), "readers do not depend on the actor");

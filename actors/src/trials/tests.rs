@@ -15,6 +15,7 @@ use orama_volume::vault::Vault;
 
 use super::*;
 use crate::facts::Identity;
+use crate::facts::publisher::Publisher;
 use crate::ports::{Console, Uplink};
 use crate::settings::tests::{Partition, config};
 use crate::settings::{Keeper, Shipped};
@@ -96,7 +97,7 @@ impl<P: Peers + 'static> Running<P> {
     }
 
     pub async fn unlock(&self) {
-        self.setup.facts.statements().load();
+        self.setup.facts.statements().load(Publisher::for_test());
         self.setup.settings.ask(Load).await.unwrap();
         self.setup.facts.set_volume_ready(true);
     }

@@ -14,7 +14,7 @@ use orama_volume::{DataVolume, EarlyState, OpenError};
 use tokio::sync::Mutex;
 
 use super::machine::{self, Action, Event, State};
-use super::{Links, comeback};
+use super::{Links, PUBLISHER, comeback};
 use crate::describe;
 use crate::facts::Facts;
 use crate::lifecycle::BootEvent;
@@ -121,7 +121,7 @@ impl Gathering {
         let set = collector.set().clone();
         self.tell(boot::Event::Gathering { needed: set.k(), holders: set.n() });
         let late = round(client, name, collector, |collector| {
-            self.facts().set_unlock(collector.status(attempts, None));
+            self.facts().publish_unlock(PUBLISHER, collector.status(attempts, None));
         })
         .await;
         if collector.enough() {
@@ -161,7 +161,7 @@ impl Gathering {
 
     fn report_waiting(&self, collector: &Collector, attempts: u32, event: Event, pause: Duration) {
         let seconds = pause.as_secs_f64().round().max(1.0) as u64;
-        self.facts().set_unlock(collector.status(attempts, Some(seconds)));
+        self.facts().publish_unlock(PUBLISHER, collector.status(attempts, Some(seconds)));
         let what = match event {
             Event::WrongKey { .. } => "the key from these shares does not open the volume".to_owned(),
             Event::CannotOpen { .. } => "the volume does not open".to_owned(),
@@ -243,7 +243,7 @@ async fn hear_out(facts: Facts, fresh: impl Fn() -> Collector, mut status: Unloc
             }
             status.good += u8::from(heard.answer == "good");
             *place = heard;
-            facts.set_unlock(status.clone());
+            facts.publish_unlock(PUBLISHER, status.clone());
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use actix::{ActorFutureExt, ResponseActFuture, WrapFuture};
 
-use super::UnlockActor;
+use super::{PUBLISHER, UnlockActor};
 use crate::lifecycle::Load;
 use crate::lifecycle::machine::RETRY;
 use crate::seed::Ownership;
@@ -32,7 +32,9 @@ impl UnlockActor {
             }
         };
         Box::pin(
-            loaded.into_actor(self).map(|(), actor, _| actor.links.facts.set_volume_ready(!actor.is_closed)),
+            loaded
+                .into_actor(self)
+                .map(|(), actor, _| actor.links.facts.publish_volume_ready(PUBLISHER, !actor.is_closed)),
         )
     }
 }

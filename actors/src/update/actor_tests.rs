@@ -19,6 +19,7 @@ use orama_wallet::SecretKey;
 
 use super::*;
 use crate::boot::BootActor;
+use crate::facts::publisher::Publisher;
 use crate::facts::{CustodyFact, Identity};
 use crate::lifecycle::machine::Phase;
 use crate::ports::{Console, Mesh, MeshFailure, SlotFailure, StandbySlot};
@@ -495,7 +496,10 @@ async fn only_a_reshare_in_progress_keeps_a_node_from_its_update() {
                 "keeper": "guardians", "generation": 1, "begun": 2, "k": 3, "n": 5, "holders": [], "state": state, "stale": 3
             });
             let status = serde_json::from_value(status).unwrap();
-            node.facts.set_custody(Some(CustodyFact { status, next_try: None, peers_revision: 0 }));
+            node.facts.publish_custody(
+                Publisher::for_test(),
+                Some(CustodyFact { status, next_try: None, peers_revision: 0 }),
+            );
             node.link.ask(Order { order: UpdateOrder::Apply, version: None }).await.unwrap()
         };
         assert!(matches!(apply_in("storing").await, Err(OrderRefused::NotNow(_))));

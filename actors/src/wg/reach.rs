@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use orama_protocol::peers::Reach;
 use orama_volume::{EarlyState, PeerState};
 
-use super::{Restrict, WgActor};
+use super::{PUBLISHER, Restrict, WgActor};
 use crate::describe;
 use crate::facts::Facts;
 use crate::supervise::Link;
@@ -34,7 +34,7 @@ impl Limits {
         facts: &Facts,
     ) -> impl Future<Output = Result<(), String>> + use<> {
         let operators = self.0.iter().filter(|(_, reach)| *reach == Reach::AllButGuardian);
-        facts.set_operators(operators.map(|(address, _)| *address).collect());
+        facts.publish_operators(PUBLISHER, operators.map(|(address, _)| *address).collect());
         let (wg, facts) = (wg.clone(), facts.clone());
         async move {
             let answer = wg.ask(Restrict(self.0)).await.map_err(|error| describe(&error));

@@ -1,5 +1,6 @@
 //! A shared view of the latest owner's statement of each kind that this node has accepted. The statements
-//! actor loads them before any service starts, and is their only writer.
+//! actor loads them before any service starts, and is their only writer. The settings actor says whether
+//! they are stored with their secrets, and the unlock actor when the volume is closed.
 
 pub(crate) mod messages;
 pub(crate) mod store;
@@ -14,8 +15,9 @@ use orama_protocol::statement::{Body, OwnerStatement};
 use orama_volume::vault::VaultError;
 use tokio::sync::watch;
 
-use self::messages::{AcceptError, Writer};
+use self::messages::{AcceptError, StatementsLink};
 use self::store::Stored;
+use super::publisher::{self, Publisher};
 use crate::describe;
 use crate::state_file::damaged;
 
@@ -59,7 +61,7 @@ pub(crate) type KeepSuccessions = dyn Fn(String) -> BoxFuture<'static, Result<()
 #[derive(Default)]
 pub(crate) struct Shared {
     pub volume_root: OnceLock<PathBuf>,
-    pub writer: OnceLock<Box<dyn Writer>>,
+    pub link: OnceLock<Box<dyn StatementsLink>>,
     /// Only `compat` sets this field and the next. A standalone actor is never sent `Load`.
     pub is_standalone: OnceLock<()>,
     pub keep_successions: OnceLock<Box<KeepSuccessions>>,
@@ -109,7 +111,7 @@ impl Statements {
         self.0.volume_root.get().filter(|_| self.ledger().is_open).map(PathBuf::as_path)
     }
 
-    pub(crate) fn load(&self) {
+    pub(crate) fn load(&self, _: Publisher<publisher::Statements>) {
         let Some(volume_root) = self.0.volume_root.get() else { return };
         let mut loaded = Ledger { is_open: true, ..Ledger::default() };
         for (kind, stored) in store::read_all(volume_root) {
@@ -126,10 +128,14 @@ impl Statements {
 
     /// Reloads the statements if their directory could not be listed before, and fails if it still cannot.
     /// Without the listing, a write might replace a newer statement. This function blocks.
-    pub(crate) fn ensure_listed(&self, volume_root: &Path) -> Result<(), VaultError> {
+    pub(crate) fn ensure_listed(
+        &self,
+        writer: Publisher<publisher::Statements>,
+        volume_root: &Path,
+    ) -> Result<(), VaultError> {
         let is_unlisted = || self.ledger().damaged.contains(store::ANY_KIND);
         if is_unlisted() {
-            self.load();
+            self.load(writer);
         }
         if is_unlisted() {
             Err(damaged(&store::directory(volume_root), "a readable directory"))
@@ -138,12 +144,12 @@ impl Statements {
         }
     }
 
-    pub(crate) fn close(&self) {
+    pub(crate) fn close(&self, _: Publisher<publisher::Unlock>) {
         self.0.ledger.send_modify(|ledger| Arc::make_mut(ledger).is_open = false);
     }
 
     /// Sets whether statements are stored with their secrets, which depends on the node's role.
-    pub(crate) fn take_secrets(&self, takes: bool) {
+    pub(crate) fn take_secrets(&self, _: Publisher<publisher::Settings>, takes: bool) {
         if self.ledger().is_worker == takes {
             self.publish(|ledger| ledger.is_worker = !takes);
         }
@@ -151,7 +157,12 @@ impl Statements {
 
     /// Writes the statement and then publishes it, so readers see it only once it is durable. This function
     /// blocks.
-    pub(crate) fn put(&self, volume_root: &Path, stored: Stored) -> Result<(), VaultError> {
+    pub(crate) fn put(
+        &self,
+        _: Publisher<publisher::Statements>,
+        volume_root: &Path,
+        stored: Stored,
+    ) -> Result<(), VaultError> {
         store::write(volume_root, &stored)?;
         self.publish(|ledger| ledger.insert(stored));
         Ok(())

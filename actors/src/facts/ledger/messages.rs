@@ -41,7 +41,7 @@ pub(crate) struct GetRelease;
 pub(crate) struct ObeyFinalize(pub FinalizeCommand);
 
 /// A link to an actor that handles all the messages above.
-pub(crate) trait Writer:
+pub(crate) trait StatementsLink:
     Takes<Accept>
     + Takes<MarkDone>
     + Takes<DropSecrets>
@@ -112,9 +112,9 @@ impl FinalizeError {
 impl Statements {
     async fn ask<M: Message>(&self, message: M) -> Result<M::Result, Unavailable>
     where
-        dyn Writer: Takes<M>,
+        dyn StatementsLink: Takes<M>,
     {
-        Takes::<M>::ask(&**self.0.writer.get().ok_or(Unavailable::Absent)?, message).await
+        Takes::<M>::ask(&**self.0.link.get().ok_or(Unavailable::Absent)?, message).await
     }
 
     /// Verifies and stores a statement that came with the agent token.

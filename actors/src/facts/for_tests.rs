@@ -1,0 +1,21 @@
+//! Setters with which unit tests stand in for an actor, where no public one exists.
+
+use orama_protocol::agent::ServiceStatus;
+
+use super::publisher::Publisher;
+use super::{Facts, Machines};
+use crate::lifecycle::machine::Phase;
+
+impl Facts {
+    pub(crate) fn set_phase(&self, phase: Phase, reason: &str) {
+        self.publish_phase(Publisher::for_test(), phase, reason);
+    }
+
+    pub(crate) fn set_service(&self, name: &str, status: ServiceStatus) {
+        self.publish_service(Publisher::for_test(), name, status);
+    }
+
+    pub(crate) fn edit_machines(&self, edit: impl FnOnce(&mut Machines)) {
+        self.0.machines.send_modify(edit);
+    }
+}

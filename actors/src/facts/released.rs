@@ -1,0 +1,80 @@
+//! The public setters of earlier releases, which let any caller write a fact. Tests and other programs use
+//! them to stand in for an actor. The agent never does, which `tests/layers/facts.rs` checks. They are not in
+//! `compat`, because only this module's siblings may bypass a [`Publisher`].
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use orama_config::settings::Settings;
+use orama_mesh::PublicKey;
+use orama_protocol::statement::SettingsInUse;
+
+use super::publisher::Publisher;
+use super::{ApiToken, Departure, Facts, Identity, Member, Scope, Secrets};
+use crate::supervise::lock;
+
+impl Facts {
+    pub fn set_identity(&self, identity: Identity) {
+        self.edit_identity(|layers| layers.set_base(Some(identity)));
+    }
+
+    pub fn set_api_token(&self, token: ApiToken) {
+        self.edit_api_token(|layers| layers.set_base(Some(token)));
+    }
+
+    pub fn set_successions(&self, successions: Option<String>) {
+        lock(&self.0.identity.successions).set_base(successions);
+    }
+
+    pub fn set_members(&self, members: Vec<Member>, departed: BTreeMap<String, Departure>) {
+        self.publish_members(Publisher::unchecked(), members, departed);
+    }
+
+    pub fn set_listed(&self) {
+        self.publish_listed(Publisher::unchecked());
+    }
+
+    pub fn set_volume_ready(&self, ready: bool) {
+        self.publish_volume_ready(Publisher::unchecked(), ready);
+    }
+
+    pub fn set_enrolled_now(&self) {
+        self.publish_enrolled_now(Publisher::unchecked());
+    }
+
+    pub fn set_operators(&self, addresses: Vec<Ipv4Addr>) {
+        self.publish_operators(Publisher::unchecked(), addresses);
+    }
+
+    pub fn set_voters(&self, name: &str, voters: Vec<String>) {
+        self.publish_voters(Publisher::unchecked(), name, voters);
+    }
+
+    pub fn set_settings(&self, settings: Settings) {
+        self.publish_settings(Publisher::unchecked(), settings);
+    }
+
+    pub fn set_settings_in_use(&self, in_use: SettingsInUse) {
+        self.publish_settings_in_use(Publisher::unchecked(), in_use);
+    }
+
+    pub fn set_finalized(&self, finalized: bool) {
+        self.publish_finalized(Publisher::unchecked(), finalized);
+    }
+
+    pub fn set_wireguard_key(&self, key: PublicKey) {
+        self.publish_wireguard_key(Publisher::unchecked(), key);
+    }
+
+    pub fn set_first(&self) {
+        if let Some(identity) = self.identity_as_first() {
+            self.set_identity(identity);
+        }
+    }
+}
+
+impl Secrets {
+    pub fn set_first_token(&self, digest: Option<[u8; 32]>) {
+        self.first_token_layers().set_base(digest.map(|digest| ApiToken { digest, scope: Scope::ReadOnly }));
+    }
+}
