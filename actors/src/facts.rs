@@ -17,7 +17,7 @@ pub(crate) mod placement;
 mod profiles;
 pub(crate) mod publisher;
 mod released;
-mod secrets;
+pub(crate) mod secrets;
 mod timeline;
 
 use std::collections::BTreeMap;

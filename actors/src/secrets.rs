@@ -9,6 +9,7 @@ mod peers;
 mod restart;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::fut::wrap_future;
@@ -18,94 +19,27 @@ use orama_keyshare::printable;
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::mesh_control::LINE_LIMIT_BYTES;
 use orama_protocol::rotation::{Grant, GrantRequest, HeldSecret, Rotation, SecretQuery};
-use orama_volume::vault::{Vault, VaultError};
+use orama_volume::vault::Vault;
 use orama_wallet::Address;
 pub use peers::routes;
 use zeroize::Zeroizing;
 
-use self::machine::Need;
 pub use crate::compat::secrets::follow;
 use crate::custody::{Record, RecordProblem};
 use crate::facts::Facts;
 pub use crate::facts::Secrets;
+pub use crate::facts::secrets::messages::SecretsError;
+use crate::facts::secrets::messages::{
+    Apply, Commit, GetClusterSecret, Issue, Need, SecretsLink, Settle, Take, WakePeers,
+};
 pub use crate::keyring::{self as store, agent_token, credentials, provision};
 pub use crate::roles::of_service;
 use crate::services::ServicesActor;
 use crate::socket::line_of;
-use crate::supervise::{Link, RestartBook, Unavailable, in_turn, supervise_forever};
+use crate::supervise::{Link, RestartBook, Takes, Unavailable, in_turn, lock, supervise_forever};
 use crate::{describe, roles};
 
 crate::facts::claim_publisher!(Secrets);
-
-/// Builds a grant request, which authenticates the node's key to the holder of this X25519 key.
-#[derive(Message)]
-#[rtype(result = "Result<GrantRequest, SecretsError>")]
-struct Apply(PublicKey);
-
-/// Issues a grant in reply to a peer's request.
-#[derive(Message)]
-#[rtype(result = "Result<Grant, SecretsError>")]
-struct Issue(GrantRequest);
-
-/// Applies a grant, and replies with whether the keyring changed. `peer` is the sender's WireGuard key.
-#[derive(Message)]
-#[rtype(result = "Result<bool, SecretsError>")]
-struct Take {
-    grant: Grant,
-    peer: Option<PublicKey>,
-}
-
-#[derive(Message)]
-#[rtype(result = "Result<(), SecretsError>")]
-struct Commit(u64);
-
-/// Completes the steps that follow a keyring write, in case a power cut interrupted them. The reply says what
-/// the keyring still lacks.
-#[derive(Message)]
-#[rtype(result = "Result<Need, SecretsError>")]
-struct Settle;
-
-#[derive(Message)]
-#[rtype(result = "Result<HeldSecret, SecretsError>")]
-struct GetClusterSecret;
-
-/// Prompts the other nodes to request their secrets from this one.
-#[derive(Message)]
-#[rtype(result = "()")]
-struct WakePeers;
-
-#[derive(Debug, thiserror::Error)]
-pub enum SecretsError {
-    #[error("the grant is refused")]
-    Refused(#[from] GrantError),
-    #[error("cannot use the node's secrets: the volume is not open; unlock the node first")]
-    Locked,
-    #[error("cannot rotate the cluster secret before the release is finalized; see `orama release finalize`")]
-    NotFinalized,
-    #[error("cannot switch to secret epoch {0}: this node has no grant for it")]
-    NotPrepared(u64),
-    #[error("cannot issue grants until the owner's {0} statement has arrived")]
-    Behind(String),
-    #[error("{0} is not a member here")]
-    Stranger(String),
-    #[error("cannot read or store the node's secrets")]
-    Store(#[from] VaultError),
-    #[error(transparent)]
-    Header(#[from] RecordProblem),
-}
-
-impl SecretsError {
-    /// Returns the HTTP status code for this error.
-    pub fn status(&self) -> u16 {
-        match self {
-            Self::Refused(GrantError::Malformed) => 400,
-            Self::Refused(GrantError::LowerEpoch { .. }) | Self::NotFinalized | Self::NotPrepared(_) => 409,
-            Self::Refused(_) | Self::Stranger(_) => 403,
-            Self::Locked | Self::Behind(_) => 503,
-            Self::Store(_) | Self::Header(_) => 500,
-        }
-    }
-}
 
 /// Returns a grant request, which authenticates the node's key to the holder of the X25519 key `reader`.
 pub async fn request(facts: &Facts, reader: PublicKey) -> Result<GrantRequest, SecretsError> {
@@ -138,7 +72,7 @@ pub async fn commit(facts: &Facts, epoch: u64) -> Result<(), SecretsError> {
 
 /// Prompts the peers on a best-effort basis. A node that misses this asks on its own within seconds.
 fn wake_peers(facts: &Facts) {
-    let _ = facts.secrets().link().tell(WakePeers);
+    let _ = link(facts).and_then(|link| Takes::<WakePeers>::tell(&*link, WakePeers));
 }
 
 /// Refuses a rotation while the node could roll back to a release that predates rotations, since that would
@@ -154,19 +88,20 @@ fn check_rollback(facts: &Facts) -> Result<(), SecretsError> {
 async fn ask<M, T: Send>(facts: &Facts, message: M) -> Result<T, SecretsError>
 where
     M: Message<Result = Result<T, SecretsError>> + Send + 'static,
-    SecretsActor: Handler<M> + Actor<Context = Context<SecretsActor>>,
+    dyn SecretsLink: Takes<M>,
 {
-    facts.secrets().link().ask(message).await.map_err(|why| match why {
+    let reply = async { Takes::<M>::ask(&*link(facts)?, message).await };
+    reply.await.map_err(|why| match why {
         Unavailable::Closed => RecordProblem::Panicked.into(),
         Unavailable::Absent | Unavailable::Full => SecretsError::Locked,
     })?
 }
 
-impl Secrets {
-    fn link(&self) -> &Link<SecretsActor> {
-        self.state(PUBLISHER).link.get()
-    }
+fn link(facts: &Facts) -> Result<Arc<dyn SecretsLink>, Unavailable> {
+    lock(&facts.secrets().state(PUBLISHER).link).clone().ok_or(Unavailable::Absent)
 }
+
+impl SecretsLink for Link<SecretsActor> {}
 
 #[derive(Clone)]
 struct SecretsActor {
@@ -197,7 +132,9 @@ pub fn start(
 ) {
     let volume_root = facts.secrets().state(PUBLISHER).volume_root.get_or_init(|| volume_root.into()).clone();
     let actor = SecretsActor { facts: facts.clone(), services: services.clone(), record, volume_root, pause };
-    supervise_forever("secrets", facts.secrets().link(), book, move || actor.clone());
+    let link = &Link::<SecretsActor>::default();
+    *lock(&facts.secrets().state(PUBLISHER).link) = Some(Arc::new(link.clone()));
+    supervise_forever("secrets", link, book, move || actor.clone());
 }
 
 impl SecretsActor {

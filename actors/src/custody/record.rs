@@ -9,10 +9,8 @@ use orama_keyshare::lifecycle::Custody;
 use orama_keyshare::{ShareSet, VolumeKey};
 use orama_protocol::Redacted;
 use orama_protocol::agent::ClusterSecret;
-use orama_volume::vault::{Vault, VaultError};
-use orama_volume::{
-    DataVolume, EarlyState, MacKey, MacMismatch, OpenError, PeerState, Probe, ProbeError, WriteStateError,
-};
+use orama_volume::vault::Vault;
+use orama_volume::{DataVolume, EarlyState, MacKey, OpenError, PeerState, Probe};
 use orama_wallet::Address;
 use orama_wallet::owner::{Owner, OwnerError};
 use tokio::sync::Mutex;
@@ -21,27 +19,10 @@ use super::former::Former;
 use super::peers;
 use crate::admission::{Door, DoorSource};
 use crate::describe;
+pub use crate::record_problem::RecordProblem;
 
 mod members;
 pub(super) mod rekey;
-
-#[derive(Debug, thiserror::Error)]
-pub enum RecordProblem {
-    #[error("cannot read the header")]
-    Probe(#[source] ProbeError),
-    #[error("the header has no enrollment record")]
-    NotEnrolled,
-    #[error("cannot read the agent's files in the volume")]
-    Files(#[source] VaultError),
-    #[error(transparent)]
-    Edited(MacMismatch),
-    #[error("a worker does not hold the cluster secret; ask a control-plane node")]
-    Worker,
-    #[error("cannot write the header")]
-    Write(#[source] WriteStateError),
-    #[error("a blocking volume call panicked")]
-    Panicked,
-}
 
 /// A handle to the header. All clones share one lock, so their writes are serialized.
 #[derive(Clone)]

@@ -1,6 +1,8 @@
 //! The state of the node's secrets that other actors may read. The secrets actor writes it, except for the
 //! enrollment's token, which `identity.rs` publishes.
 
+pub(crate) mod messages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -11,10 +13,10 @@ use orama_protocol::statement::OwnerStatement;
 use orama_wallet::Address;
 use tokio::sync::watch;
 
+use self::messages::SecretsLink;
 use super::ApiToken;
 use super::layered::Layered;
 use super::publisher::{self, Publisher};
-use crate::opaque::Opaque;
 use crate::supervise::lock;
 
 /// A cloneable handle; all clones see the same state.
@@ -24,7 +26,7 @@ pub struct Secrets(Arc<Shared>);
 #[derive(Default)]
 pub(crate) struct Shared {
     pub volume_root: OnceLock<PathBuf>,
-    pub link: Opaque,
+    pub link: Mutex<Option<Arc<dyn SecretsLink>>>,
     pub status: watch::Sender<Option<NodeSecrets>>,
     /// The services that may still be running with the previous secrets.
     pub outdated: watch::Sender<BTreeSet<String>>,

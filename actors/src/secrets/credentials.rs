@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
-use actix::{AtomicResponse, Handler, Message};
+use actix::{AtomicResponse, Handler};
 use actix_web::{HttpResponse, web};
 use orama_config::grant::Applicant;
 use orama_config::settings::Document;
@@ -17,8 +17,9 @@ use orama_protocol::statement::Body as _;
 use orama_wallet::{sealed_from_text, sealed_to_text};
 use zeroize::Zeroizing;
 
-use super::{Apply, Issue, PUBLISHER, SecretsActor, SecretsError, ask, key_of, store};
+use super::{PUBLISHER, SecretsActor, SecretsError, ask, key_of, store};
 use crate::describe;
+use crate::facts::secrets::messages::{Apply, Issue, SharedKey};
 use crate::facts::{Facts, Member};
 use crate::peers::{self, RoundRobin};
 use crate::supervise::in_turn;
@@ -27,11 +28,6 @@ const ALARM: &str = "credentials";
 /// The alarm is raised after this many failures in a row.
 const QUIET_FAILURES: u32 = 30;
 const RETRY_EVERY: Duration = Duration::from_secs(2);
-
-/// Returns the key that this node shares with the member of this id.
-#[derive(Message)]
-#[rtype(result = "Result<Zeroizing<[u8; 32]>, SecretsError>")]
-struct SharedKey(String);
 
 impl Handler<SharedKey> for SecretsActor {
     type Result = AtomicResponse<Self, Result<Zeroizing<[u8; 32]>, SecretsError>>;

@@ -10,20 +10,12 @@ use std::time::Duration;
 use orama_config::grant::{Entitlement, Keyring};
 use orama_protocol::rotation::{NodeSecrets, Rotation};
 
+use crate::facts::secrets::messages::Need;
+
 /// The first and the longest pause between rounds of requests to peers. The pause doubles each round.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(8));
 /// How many rounds must fail in a row before the alarm is raised. They take about a minute.
 const FAILURES_BEFORE_ALARM: u32 = 10;
-
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Need {
-    Nothing,
-    /// The node needs a grant. The text describes the missing secrets for the alarm.
-    Grant(String),
-    Commit,
-    /// The rotation to this epoch does not match the node's secret, so the owner must sign a new one.
-    Rotation(u64),
-}
 
 /// Returns what the keyring lacks. `entitlement` is what the owner's statements allow this node to hold.
 pub(super) fn need(keyring: &Keyring, rotation: Option<&Rotation>, entitlement: Option<Entitlement>) -> Need {

@@ -12,8 +12,9 @@ use futures_util::stream::FuturesUnordered;
 use orama_protocol::rotation::GrantRequest;
 use orama_protocol::routes::{CREDENTIALS, GRANT, WAKE};
 
-use super::machine::{Need, Outcome, Rounds};
-use super::{Apply, Issue, PUBLISHER, Settle, Take, ask, key_of};
+use super::machine::{Outcome, Rounds};
+use super::{PUBLISHER, ask, key_of};
+use crate::facts::secrets::messages::{Apply, Issue, Need, Settle, Take};
 use crate::facts::{Facts, Member};
 use crate::peers::{self, RoundRobin};
 use crate::{describe, roles};
