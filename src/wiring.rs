@@ -2,6 +2,7 @@
 //! returns when the boot actor, or a supervisor that has given up, decides to reboot or power off.
 
 mod actors;
+mod compat;
 mod loops;
 mod settings;
 
@@ -13,9 +14,8 @@ use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::preflight::{self, Conditions, Survey};
 use orama_actors::enroll::{EnrollMode, EnrollSettings, Pin};
 use orama_actors::health::HealthActor;
-use orama_actors::lifecycle::Load;
 use orama_actors::ports::{Console, Power, Slots};
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::seed::Ownership;
 use orama_actors::services::EARLY_SERVICE;
 use orama_actors::settings::{Keeper, Seeded};
@@ -29,7 +29,8 @@ use orama_volume::Probe;
 use orama_wallet::Address;
 use tokio::sync::watch;
 
-pub use self::actors::Actors;
+use self::actors::ActorParts;
+pub use self::compat::Actors;
 use crate::api::{self, Node};
 use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
@@ -66,12 +67,12 @@ pub async fn run_on(
     mut settings: Settings,
     screen: Arc<Screen>,
 ) -> Result<End, Failure> {
-    let (started, registry) = (orama_runtime::now(), Registry::default());
+    let (started, registry) = (orama_runtime::now(), ActorRegistry::default());
     let (facts, timings) = (&registry.facts, platform.timings());
     let (end, mut ended) = watch::channel(None);
     let console: Arc<dyn Console> = screen.clone();
     facts.tasks().add(screen.terminal.task.clone());
-    platform.attend(&registry);
+    platform.attend(&registry.clone().into());
 
     let system = platform.system()?;
     let running = (system.image.slot, system.root_hash.as_str());
@@ -104,7 +105,7 @@ pub async fn run_on(
     }
     let config = &settings.config;
     let owner = config.owner.as_ref().map(|owner| owner.wallet);
-    let actors = Actors {
+    let actors = ActorParts {
         registry: registry.clone(),
         record: Record::new(Arc::clone(&volume.data), owner),
         volume: Arc::clone(&volume.data),
@@ -116,19 +117,18 @@ pub async fn run_on(
     loops::watch_tasks(&actors, Arc::clone(&system.slots));
     loops::scrub_volume(&actors);
     loops::follow_data_commands(&actors);
-    let statements = start_decisions(&actors, owner, &system, timings.member_check);
+    start_decisions(&actors, owner, &system, timings.member_check);
     let logs = actors.logs();
     loops::sync_logs(&actors, logs.clone());
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
     let sources = Sources::new(platform, &settings, &roster, logs.clone(), system.image.date);
     let launcher = platform.launcher(&policies, facts)?;
-    let common = actors.start_services_with(launcher, logs, &policies, &roster, timings)?;
+    let common = actors.start_services(launcher, logs, &policies, &roster, timings)?;
     let (valid, rejected) = (roster.plans.len(), roster.refused.len());
     tracing::info!("{valid} services have a profile, {rejected} profiles were rejected");
     let shipped = roster::shipped(profiles, config.trust().as_ref());
     let release = actors.release_trial(&system, config, timings);
-    let node_settings =
-        actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
+    actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
     let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     names::keep(&settings.run.join(HOSTS), facts, services.clone())?;
     follow_placement(&actors, network.firewall.clone(), services);
@@ -144,15 +144,9 @@ pub async fn run_on(
     let enroll = enroll_settings(&settings, &system.image, &network)?;
     let survey = survey(platform, &network, preflight::memory_needed(&policies));
     // Settings are derived from the statements, so they load second.
-    let loading = (ownership.map(Arc::new), vec![statements, node_settings]);
-    actors.start_workers_with(
-        enroll,
-        loading,
-        Some(survey),
-        settings.mesh_network,
-        config.guardian.port,
-        timings,
-    );
+    let loading =
+        (ownership.map(Arc::new), vec![Outlet::from(&registry.statements), Outlet::from(&registry.settings)]);
+    actors.start_workers(enroll, loading, Some(survey), settings.mesh_network, config.guardian.port, timings);
     if let Some(url) = settings.report_url {
         let version = Arc::clone(&system.image.version);
         actors.start("health", &registry.health, move |it| {
@@ -161,7 +155,7 @@ pub async fn run_on(
     }
 
     let node = Node {
-        registry: registry.clone(),
+        registry: registry.clone().into(),
         log: screen.log.clone(),
         version: Arc::clone(&system.image.version),
         slot: system.image.slot.letter(),
@@ -184,7 +178,7 @@ pub async fn run_on(
 }
 
 /// Keeps the packet filter and the gateway's directory in line with the profiles and their placement.
-fn follow_placement(actors: &Actors, firewall: Firewall, services: Vec<String>) {
+fn follow_placement(actors: &ActorParts, firewall: Firewall, services: Vec<String>) {
     let (facts, file) =
         (&actors.registry.facts, actors.run.join(GATEWAY_SOCKET).with_file_name(DIRECTORY_FILE));
     let (known, listed) = (facts.clone(), services.clone());
@@ -195,23 +189,26 @@ fn follow_placement(actors: &Actors, firewall: Firewall, services: Vec<String>) 
         .until_done("firewall", move || firewall.clone().follow_profiles(known.clone(), services.clone()));
 }
 
-/// Sets up finalizing, and starts the secrets and statements actors. Returns the latter's outlet for `Load`.
-fn start_decisions(
-    actors: &Actors,
-    owner: Option<Address>,
-    system: &System,
-    pause: Duration,
-) -> Outlet<Load> {
-    let (Registry { facts, services, finalizer, restarts, .. }, root) =
-        (&actors.registry, actors.volume.root());
+/// Sets up finalizing, and starts the secrets and statements actors.
+fn start_decisions(actors: &ActorParts, owner: Option<Address>, system: &System, pause: Duration) {
+    let ActorRegistry { secrets, statements, services, facts, finalizer, restarts, .. } = &actors.registry;
+    let (record, root) = (&actors.record, actors.volume.root());
     finalizer.set_up(&system.image.version, Arc::clone(&system.slots), root);
-    secrets::start(facts, services, actors.record.clone(), root, pause, restarts);
-    statements::start(facts, (actors.record.clone(), owner), root, finalizer.clone(), pause, restarts)
+    secrets::start_with_link(secrets, facts, services, record.clone(), root, pause, restarts);
+    statements::start_with_link(
+        statements,
+        facts,
+        (record.clone(), owner),
+        root,
+        finalizer.clone(),
+        pause,
+        restarts,
+    );
 }
 
 /// Starts the update actor, the server for peers, and the loops that learn of new members from peers and copy
 /// the owner's checkpoint into the header.
-fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timings) {
+fn start_updates(actors: &ActorParts, config: &Config, system: System, timings: Timings) {
     let (registry, volume_root) = (&actors.registry, actors.volume.root());
     let settings = Arc::new(UpdateSettings {
         url: config.update.url.clone(),
@@ -247,7 +244,7 @@ fn start_updates(actors: &Actors, config: &Config, system: System, timings: Timi
 }
 
 /// Runs the server for peers while the volume is open, since the pieces of releases are stored there.
-async fn serve_releases(registry: Registry, volume_root: PathBuf, slots: Arc<dyn Slots>) {
+async fn serve_releases(registry: ActorRegistry, volume_root: PathBuf, slots: Arc<dyn Slots>) {
     let mut facts = registry.facts.watch();
     loop {
         let open = facts.wait_for(|facts| facts.identity.is_some() && facts.volume_ready).await;
@@ -296,7 +293,7 @@ fn survey(platform: &dyn Platform, network: &Network, memory_needed_bytes: u64) 
 
 /// Serves the socket through which this node's gateway, running as `uid`, changes WireGuard peers and gets
 /// the cluster secret.
-fn serve_gateway(actors: &Actors, uid: u32) {
+fn serve_gateway(actors: &ActorParts, uid: u32) {
     let (mesh, record) = (Arc::clone(&actors.mesh), actors.record.clone());
     let limit = orama_protocol::mesh_control::LINE_LIMIT_BYTES;
     let facts = actors.registry.facts.clone();

@@ -1,12 +1,15 @@
 //! Items of earlier releases that have moved or been replaced. Each item's former module re-exports it from
-//! here, so its old path still works. Nothing else in this crate uses them.
+//! here, so its old path still works. Nothing else in this crate uses them, except in signatures that
+//! were released with them.
 
 pub mod departures;
 mod finalize;
+pub(crate) mod registry;
 pub mod retire;
 pub mod revisions;
 pub(crate) mod secrets;
-mod statements;
+pub(crate) mod statements;
+pub(crate) mod trials;
 
 pub(crate) mod boot {
     pub use crate::lifecycle::machine;

@@ -57,14 +57,20 @@ impl CommonServices {
 }
 
 /// Starts the actor. `timeout` is [`AGREE_LIMIT`], except in tests.
-pub fn start(book: &RestartBook, common: CommonServices, timeout: Duration, services: Link<ServicesActor>) {
+pub fn start(
+    link: &Link<MembershipActor>,
+    book: &RestartBook,
+    common: CommonServices,
+    timeout: Duration,
+    services: Link<ServicesActor>,
+) {
     let actor = MembershipActor { common, timeout, services };
-    supervise_forever("membership", &Link::default(), book, move || actor.clone());
+    supervise_forever("membership", link, book, move || actor.clone());
 }
 
 /// After a panic the actor rebuilds its state from the volume, as it does after a power cut.
 #[derive(Clone)]
-struct MembershipActor {
+pub struct MembershipActor {
     common: CommonServices,
     timeout: Duration,
     services: Link<ServicesActor>,

@@ -24,7 +24,7 @@ use orama_wallet::Address;
 pub use peers::routes;
 use zeroize::Zeroizing;
 
-pub use crate::compat::secrets::follow;
+pub use crate::compat::secrets::{follow, start};
 use crate::custody::{Record, RecordProblem};
 use crate::facts::Facts;
 pub use crate::facts::Secrets;
@@ -104,7 +104,7 @@ fn link(facts: &Facts) -> Result<Arc<dyn SecretsLink>, Unavailable> {
 impl SecretsLink for Link<SecretsActor> {}
 
 #[derive(Clone)]
-struct SecretsActor {
+pub struct SecretsActor {
     facts: Facts,
     services: Link<ServicesActor>,
     record: Record,
@@ -122,7 +122,8 @@ struct Node<'a> {
 }
 
 /// Starts the actor. `pause` is the longest time between two checks of the keyring.
-pub fn start(
+pub fn start_with_link(
+    link: &Link<SecretsActor>,
     facts: &Facts,
     services: &Link<ServicesActor>,
     record: Record,
@@ -132,7 +133,6 @@ pub fn start(
 ) {
     let volume_root = facts.secrets().state(PUBLISHER).volume_root.get_or_init(|| volume_root.into()).clone();
     let actor = SecretsActor { facts: facts.clone(), services: services.clone(), record, volume_root, pause };
-    let link = &Link::<SecretsActor>::default();
     *lock(&facts.secrets().state(PUBLISHER).link) = Some(Arc::new(link.clone()));
     supervise_forever("secrets", link, book, move || actor.clone());
 }

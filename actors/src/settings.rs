@@ -93,7 +93,7 @@ pub(crate) struct State {
     files: Arc<Files>,
 }
 
-pub(crate) struct SettingsActor {
+pub struct SettingsActor {
     setup: Rc<Setup>,
     /// Whether a timer is set to retry a write. `is_polling` is the same for [`PROMOTION_POLL`].
     is_retrying: bool,
@@ -284,7 +284,7 @@ impl Setup {
 }
 
 impl SettingsActor {
-    pub fn new(setup: Rc<Setup>) -> Self {
+    pub(crate) fn new(setup: Rc<Setup>) -> Self {
         Self { setup, is_retrying: false, is_polling: false }
     }
 }

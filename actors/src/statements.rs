@@ -20,6 +20,7 @@ use orama_wallet::Address;
 pub use peers::ask_peers;
 pub(crate) use peers::for_peers;
 
+pub use crate::compat::statements::start;
 use crate::custody::Record;
 use crate::describe;
 use crate::facts::Facts;
@@ -33,7 +34,7 @@ pub use crate::facts::ledger::{Accepted, Statements};
 use crate::finalize::{FinalizeError, Finalizer};
 use crate::lifecycle::Load;
 use crate::ports::SlotFailure;
-use crate::supervise::{Link, Outlet, RestartBook, in_turn, supervise_forever};
+use crate::supervise::{Link, RestartBook, in_turn, supervise_forever};
 
 crate::facts::claim_publisher!(Statements);
 
@@ -72,43 +73,42 @@ impl Header for VolumeHeader {
 }
 
 #[derive(Clone)]
-pub(crate) struct StatementsActor {
-    pub statements: Statements,
-    pub header: Rc<dyn Header>,
-    pub facts: Facts,
-    pub finalizer: Finalizer,
-    pub ask_every: Duration,
+pub struct StatementsActor {
+    pub(crate) statements: Statements,
+    pub(crate) header: Rc<dyn Header>,
+    pub(crate) facts: Facts,
+    pub(crate) finalizer: Finalizer,
+    pub(crate) ask_every: Duration,
 }
 
 impl StatementsLink for Link<StatementsActor> {}
 
 /// Starts the actor, which reads the volume on [`Load`]. `wallet` is the founder's wallet.
-pub fn start(
+pub fn start_with_link(
+    link: &Link<StatementsActor>,
     facts: &Facts,
     (record, wallet): (Record, Option<Address>),
     volume_root: &Path,
     finalizer: Finalizer,
     ask_every: Duration,
     book: &RestartBook,
-) -> Outlet<Load> {
+) {
     let (statements, facts) = (facts.statements().clone(), facts.clone());
     statements.0.volume_root.get_or_init(|| volume_root.into());
     let header = Rc::new(VolumeHeader { record, facts: facts.clone(), wallet });
-    StatementsActor { statements, header, facts, finalizer, ask_every }.supervise(book)
+    StatementsActor { statements, header, facts, finalizer, ask_every }.supervise(link, book);
 }
 
 impl StatementsActor {
-    pub fn supervise(self, book: &RestartBook) -> Outlet<Load> {
-        let link = Link::<Self>::default();
+    pub(crate) fn supervise(self, link: &Link<Self>, book: &RestartBook) {
         self.statements.0.link.get_or_init(|| Box::new(link.clone()));
-        supervise_forever("statements", &link, book, move || {
+        supervise_forever("statements", link, book, move || {
             // After a panic the disk may hold statements that were never published, so load them again.
             if self.facts.node().volume_ready {
                 self.load();
             }
             self.clone()
         });
-        (&link).into()
     }
 
     fn load(&self) {

@@ -21,14 +21,14 @@ use self::machine::{Action, Event, Machine};
 pub use self::peers::{Answer, MeshPeers, Peers};
 pub use self::release::{BootEntry, Count, RELEASE_CHECK, ReleaseTrial};
 use self::turn::{Stage, Survey, is_stopped};
+pub use crate::compat::trials::start;
 use crate::facts::{Active, Facts};
-use crate::lifecycle::Load;
 use crate::lifecycle::machine::Phase;
 use crate::services::{RestartServiceBecause, ServicesActor};
 use crate::settings::{
     self, Change, Changes, Kind, Network, Outcome, Reconcile, Run, Runs, SettingsActor, on_change,
 };
-use crate::supervise::{Link, Outlet, RestartBook, supervise_forever, until_answered};
+use crate::supervise::{Link, RestartBook, supervise_forever, until_answered};
 
 crate::facts::claim_publisher!(Trials);
 
@@ -57,27 +57,28 @@ pub(crate) struct Setup<P> {
     runs: watch::Sender<Runs>,
 }
 
-pub(crate) struct TrialsActor<P> {
+pub struct TrialsActor<P> {
     setup: Rc<Setup<P>>,
     /// The machine of each trial, with a unique number so that events for a cancelled machine can be dropped.
     machines: BTreeMap<Trial, (u64, Machine)>,
     started: u64,
 }
 
-/// Starts the settings actor, which reads the volume on [`Load`], and the trials actor for its changes.
+/// Starts the settings actor, which reads the volume on `Load`, and the trials actor for its changes.
 /// `profile_limit` is [`PROFILE_TRIAL`] on a real node.
-pub fn start<P: Peers + 'static>(
+pub fn start_with_links<P: Peers + 'static>(
+    (settings_link, trials_link): (&Link<SettingsActor>, &Link<TrialsActor<P>>),
     settings: settings::Setup,
     peers: P,
     profile_limit: Duration,
     release: Option<ReleaseTrial>,
     book: &RestartBook,
-) -> Outlet<Load> {
-    let trials = Rc::new(Setup::new(&settings, peers, profile_limit, release));
-    let (settings, link) = (Rc::new(settings), trials.settings.clone());
-    supervise_forever("settings", &link, book, move || SettingsActor::new(Rc::clone(&settings)));
-    supervise_forever("trials", &Link::default(), book, move || TrialsActor::new(Rc::clone(&trials)));
-    (&link).into()
+) {
+    let trials =
+        Setup { settings: settings_link.clone(), ..Setup::new(&settings, peers, profile_limit, release) };
+    let (settings, trials) = (Rc::new(settings), Rc::new(trials));
+    supervise_forever("settings", settings_link, book, move || SettingsActor::new(Rc::clone(&settings)));
+    supervise_forever("trials", trials_link, book, move || TrialsActor::new(Rc::clone(&trials)));
 }
 
 impl<P: Peers + 'static> TrialsActor<P> {

@@ -15,7 +15,7 @@ use orama_actors::lifecycle::{Load, ShutDown};
 use orama_actors::logs::Logs;
 use orama_actors::membership::{self, CommonServices};
 use orama_actors::ports::{Console, Launcher, Mesh, Power};
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::seed::Ownership;
 use orama_actors::service::launch::LaunchThread;
 use orama_actors::services::{Roster, ServicesActor, supervise_services};
@@ -37,8 +37,8 @@ const GUARDIAN_SOCKET: &str = "guardian/agent.sock";
 
 /// The dependencies from which the actors are built.
 #[derive(Clone)]
-pub struct Actors {
-    pub registry: Registry,
+pub(super) struct ActorParts {
+    pub registry: ActorRegistry,
     pub volume: Arc<dyn DataVolume>,
     /// The only writer of the volume's header while the volume is open.
     pub record: Record,
@@ -49,7 +49,7 @@ pub struct Actors {
     pub run: PathBuf,
 }
 
-impl Actors {
+impl ActorParts {
     pub fn start<A: actix::Actor<Context = actix::Context<A>>>(
         &self,
         name: &str,
@@ -63,7 +63,7 @@ impl Actors {
         }));
     }
 
-    pub(super) fn escalate(&self) -> impl Fn(GaveUp) + Clone + use<> {
+    pub fn escalate(&self) -> impl Fn(GaveUp) + Clone + use<> {
         let actors = self.clone();
         move |gave_up| {
             let actors = actors.clone();
@@ -97,22 +97,18 @@ impl Actors {
         logs: Logs,
         policies: &[Arc<Policy>],
         roster: &Roster,
-    ) -> std::io::Result<CommonServices> {
-        self.start_services_with(launcher, logs, policies, roster, Timings::standard())
-    }
-
-    pub(super) fn start_services_with(
-        &self,
-        launcher: Arc<dyn Launcher>,
-        logs: Logs,
-        policies: &[Arc<Policy>],
-        roster: &Roster,
         timings: Timings,
     ) -> std::io::Result<CommonServices> {
         let registry = &self.registry;
         let common = CommonServices::new(registry.facts.clone(), policies, self.volume.root().into())
             .with_custody(registry.custody.clone());
-        membership::start(&registry.restarts, common.clone(), timings.quorum_wait, registry.services.clone());
+        membership::start(
+            &registry.membership,
+            &registry.restarts,
+            common.clone(),
+            timings.quorum_wait,
+            registry.services.clone(),
+        );
         let launch = LaunchThread::start_with(launcher, logs)?;
         registry.facts.tasks().add(launch.task());
         registry.facts.refusals().open(policies, launch.logs().clone());
@@ -143,7 +139,7 @@ impl Actors {
 
     /// Serves a Unix socket for `uid`. `path` is relative to `run`, and is also the task's name. The socket
     /// exists when this returns, and is bound again after a failure.
-    pub(super) fn serve_socket(
+    pub fn serve_socket(
         &self,
         path: &str,
         uid: u32,
@@ -161,18 +157,7 @@ impl Actors {
     }
 
     /// Starts the WireGuard, unlock, custody and enroll actors.
-    pub fn start_workers(&self, enroll: EnrollSettings, network: Ipv4Net, guardian_port: u16) {
-        self.start_workers_with(
-            enroll,
-            Default::default(),
-            None,
-            network,
-            guardian_port,
-            Timings::standard(),
-        );
-    }
-
-    pub(super) fn start_workers_with(
+    pub fn start_workers(
         &self,
         enroll: EnrollSettings,
         (ownership, readers): (Option<Arc<Ownership>>, Vec<Outlet<Load>>),

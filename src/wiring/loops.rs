@@ -16,14 +16,14 @@ use orama_actors::ports::Slots;
 use orama_actors::supervise::INTENSITY;
 use orama_runtime::{Policy, Task};
 
-use super::Actors;
+use super::ActorParts;
 use crate::api::Node;
 use crate::diagnosis::Sources;
 
 const ALARM: &str = "tasks";
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-pub fn watch_tasks(actors: &Actors, slots: Arc<dyn Slots>) {
+pub fn watch_tasks(actors: &ActorParts, slots: Arc<dyn Slots>) {
     let (registry, node) = (actors.registry.clone(), actors.clone());
     actors.registry.facts.tasks().forever("task-alarm", async move || {
         loop {
@@ -43,20 +43,20 @@ pub fn watch_tasks(actors: &Actors, slots: Arc<dyn Slots>) {
     });
 }
 
-pub fn scrub_volume(actors: &Actors) {
+pub fn scrub_volume(actors: &ActorParts) {
     let (volume, facts) = (Arc::clone(&actors.volume), actors.registry.facts.clone());
     let scrub = move || orama_actors::unlock::scrub_periodically(Arc::clone(&volume), facts.clone());
     actors.registry.facts.tasks().forever("scrub", scrub);
 }
 
-pub fn follow_data_commands(actors: &Actors) {
+pub fn follow_data_commands(actors: &ActorParts) {
     let (facts, services) = (actors.registry.facts.clone(), actors.registry.services.clone());
     let follow = move || orama_actors::services::follow_data_commands(facts.clone(), services.clone());
     actors.registry.facts.tasks().forever("service-data", follow);
 }
 
 /// Syncs the services' logs for as long as the volume is open.
-pub fn sync_logs(actors: &Actors, logs: Logs) {
+pub fn sync_logs(actors: &ActorParts, logs: Logs) {
     let facts = actors.registry.facts.clone();
     actors.registry.facts.tasks().until_done("log-sync", async move || {
         let (mut node, resumed) = (facts.watch(), logs.clone());
@@ -73,7 +73,7 @@ pub fn sync_logs(actors: &Actors, logs: Logs) {
     });
 }
 
-pub fn start_api(actors: &Actors, node: Node, sources: Sources) {
+pub fn start_api(actors: &ActorParts, node: Node, sources: Sources) {
     let policy = Policy { intensity: INTENSITY, gives_up: true, ..Policy::FOREVER };
     let (task, reboot) = (actors.registry.facts.tasks().add(Task::new("api", policy)), actors.escalate());
     orama_runtime::spawn("api", async move {

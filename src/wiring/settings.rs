@@ -3,22 +3,20 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use orama_actors::lifecycle::Load;
 use orama_actors::ports::BootPartition;
 use orama_actors::settings::{self, Keeper, Network, Shipped};
-use orama_actors::supervise::Outlet;
 use orama_actors::trials::{self, MeshPeers, ReleaseTrial};
 use orama_config::Config;
 use orama_config::network::Mode;
 use orama_uplink::Uplink;
 
-use super::Actors;
+use super::ActorParts;
 use crate::platform::System;
 use crate::settings::Interface;
 use crate::timings::Timings;
 use crate::trial::CountedEntry;
 
-impl Actors {
+impl ActorParts {
     pub(super) fn start_settings(
         &self,
         (keeper, partition): (Keeper, Option<Arc<dyn BootPartition>>),
@@ -26,7 +24,7 @@ impl Actors {
         uplink: Option<Uplink>,
         release: Option<ReleaseTrial>,
         timings: Timings,
-    ) -> Outlet<Load> {
+    ) {
         let (registry, facts, limit) = (&self.registry, &self.registry.facts, timings.network_trial);
         let mut settings =
             settings::Setup::new(facts, &registry.services, Some(keeper), shipped, self.volume.root());
@@ -34,7 +32,8 @@ impl Actors {
             Network::new(Rc::new(Interface(uplink)), self.console.clone(), registry.wg.clone(), limit)
         };
         (settings.partition, settings.network) = (partition, uplink.map(network));
-        trials::start(settings, MeshPeers(facts.clone()), timings.profile_trial, release, &registry.restarts)
+        let (links, peers) = ((&registry.settings, &registry.trials), MeshPeers(facts.clone()));
+        trials::start_with_links(links, settings, peers, timings.profile_trial, release, &registry.restarts);
     }
 
     /// Returns the trial of the running release, or `None` if it is not on trial.

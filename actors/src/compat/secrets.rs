@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::custody::Record;
 use crate::facts::Facts;
 use crate::services::ServicesActor;
-use crate::supervise::Link;
+use crate::supervise::{Link, RestartBook};
 
 /// Starts the secrets actor. `pause` is the longest time between two checks of the keyring.
 pub fn follow(
@@ -16,5 +16,17 @@ pub fn follow(
     volume_root: &Path,
     pause: Duration,
 ) {
-    crate::secrets::start(facts, services, record, volume_root, pause, &Default::default());
+    start(facts, services, record, volume_root, pause, &Default::default());
+}
+
+/// Like [`follow`], but lists the actor in `book`.
+pub fn start(
+    facts: &Facts,
+    services: &Link<ServicesActor>,
+    record: Record,
+    volume_root: &Path,
+    pause: Duration,
+    book: &RestartBook,
+) {
+    crate::secrets::start_with_link(&Link::default(), facts, services, record, volume_root, pause, book);
 }

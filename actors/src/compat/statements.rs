@@ -1,4 +1,5 @@
-//! Starts the statements actor for a caller that supplies closures in place of the volume's header.
+//! Starts the statements actor for a caller that has no link to it, or that supplies closures in place of the
+//! volume's header.
 
 use std::path::Path;
 use std::rc::Rc;
@@ -7,8 +8,28 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use orama_config::statement::{Authority, Refusal};
+use orama_wallet::Address;
 
-use crate::statements::{AcceptError, Header, Statements, StatementsActor};
+use crate::custody::Record;
+use crate::facts::Facts;
+use crate::finalize::Finalizer;
+use crate::lifecycle::Load;
+use crate::statements::{AcceptError, Header, Statements, StatementsActor, start_with_link};
+use crate::supervise::{Link, Outlet, RestartBook};
+
+/// Starts the actor like [`start_with_link`], and returns its outlet for [`Load`].
+pub fn start(
+    facts: &Facts,
+    header: (Record, Option<Address>),
+    volume_root: &Path,
+    finalizer: Finalizer,
+    ask_every: Duration,
+    book: &RestartBook,
+) -> Outlet<Load> {
+    let link = Link::default();
+    start_with_link(&link, facts, header, volume_root, finalizer, ask_every, book);
+    (&link).into()
+}
 
 struct Closures<A>(A, Statements);
 
@@ -45,7 +66,7 @@ impl Statements {
             let (header, (facts, finalizer, restarts)) =
                 (Rc::new(Closures(authority, statements.clone())), Default::default());
             StatementsActor { statements, header, facts, finalizer, ask_every: Duration::MAX }
-                .supervise(&restarts);
+                .supervise(&Link::default(), &restarts);
         };
         if actix_rt::System::try_current().is_some() {
             return start();

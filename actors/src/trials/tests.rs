@@ -16,6 +16,7 @@ use orama_volume::vault::Vault;
 use super::*;
 use crate::facts::Identity;
 use crate::facts::publisher::Publisher;
+use crate::lifecycle::Load;
 use crate::ports::{Console, Uplink};
 use crate::settings::tests::{Partition, config};
 use crate::settings::{Keeper, Shipped};
