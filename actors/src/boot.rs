@@ -1,6 +1,6 @@
-//! The boot actor carries out the decisions of `lifecycle/machine.rs`, mostly by sending messages to other
-//! actors, and publishes the phase and its reason to the console, the log and the facts. Its only own I/O on
-//! the disk is to read, mark and erase the LUKS2 header.
+//! The boot actor carries out the decisions of `shared/lifecycle/machine.rs`, mostly by sending messages to
+//! other actors, and publishes the phase and its reason to the console, the log and the facts. Its only own
+//! I/O on the disk is to read, mark and erase the LUKS2 header.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -13,7 +13,7 @@ pub(crate) mod trials;
 
 pub(crate) mod boot {
     pub use crate::lifecycle::machine;
-    pub use crate::power_button::press_power_button;
+    pub use crate::registry::power_button::press_power_button;
 
     pub mod event {
         pub use crate::lifecycle::BootEvent;

@@ -5,41 +5,35 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-pub use compat::{retire, revisions};
-pub use orama_failure::chain as describe;
-
-pub mod admission;
+// One module per actor.
 pub mod boot;
-mod compat;
 pub mod custody;
 pub mod enroll;
-pub mod facts;
-pub mod finalize;
 pub mod health;
-pub mod held;
-pub mod keyring;
-pub mod lifecycle;
-pub mod logs;
 pub mod membership;
-mod peers;
-pub mod ports;
-pub mod power_button;
-mod record_problem;
-pub mod refusals;
-pub mod registry;
-pub mod roles;
-mod run;
 pub mod secrets;
-pub mod seed;
 pub mod service;
 pub mod services;
 pub mod settings;
-pub mod shares;
-pub mod socket;
-mod state_file;
 pub mod statements;
-pub mod supervise;
 pub mod trials;
 pub mod unlock;
 pub mod update;
 pub mod wg;
+
+// The loop that keeps the guardian's shares. It owns state as an actor does, but has no mailbox.
+pub mod held;
+
+// The links to all actors, what they share, and the items of earlier releases.
+mod compat;
+pub mod registry;
+mod shared;
+
+pub use compat::{retire, revisions};
+pub use orama_failure::chain as describe;
+pub use registry::power_button;
+pub use shared::{
+    admission, facts, finalize, keyring, lifecycle, logs, ports, refusals, roles, seed, shares, socket,
+    supervise,
+};
+use shared::{peers, record_problem, run, state_file};

@@ -2,6 +2,8 @@
 //! actor gets only the links that it needs, by a conversion below or as arguments of its module's start
 //! function. This module starts nothing.
 
+pub mod power_button;
+
 use crate::boot::{self, BootActor};
 pub use crate::compat::registry::Registry;
 use crate::custody::{self, CustodyActor};

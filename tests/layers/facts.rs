@@ -3,7 +3,7 @@
 
 use super::{code, sources};
 
-const RELEASED_SETTERS: &str = "actors/src/facts/released.rs";
+const RELEASED_SETTERS: &str = "actors/src/shared/facts/released.rs";
 
 /// Returns the path and text of each source of the agent and its actors, without their tests.
 fn product_sources() -> impl Iterator<Item = (String, String)> {

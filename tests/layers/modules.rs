@@ -26,7 +26,7 @@ const CLI_LAYERS: Layers = &[
 
 /// Actors and their clients lie above the data that they share.
 const ACTOR_LAYERS: Layers = &[
-    "power_button registry",
+    "registry",
     "boot",
     "enroll health held membership trials update",
     "secrets settings statements unlock",
@@ -40,8 +40,10 @@ const ACTOR_LAYERS: Layers = &[
 fn modules(folder: &str) -> BTreeMap<Path, String> {
     let module = |(path, text): (String, String)| {
         let name = path.strip_prefix(folder)?.strip_suffix(".rs")?;
-        let is_module =
-            !name.split('/').any(|part| part.ends_with("tests")) && !["lib", "main"].contains(&name);
+        // The actors' `lib.rs` re-exports the modules of `shared`, and imports name them by those paths.
+        let name = name.strip_prefix("shared/").unwrap_or(name);
+        let is_module = !name.split('/').any(|part| part.ends_with("tests"))
+            && !["lib", "main", "shared"].contains(&name);
         let product = text.split("#[cfg(test)]\nmod tests {").next()?;
         is_module.then(|| (name.split('/').map(str::to_owned).collect(), code(product)))
     };
@@ -171,6 +173,20 @@ fn the_clis_imports_point_down_and_form_no_cycle() {
 #[test]
 fn the_actors_imports_point_down_and_form_no_cycle() {
     check_layers("actors/src/", ACTOR_LAYERS);
+}
+
+#[test]
+fn each_top_level_module_of_the_actors_is_an_actor_in_the_registry() {
+    const OTHERS: [&str; 5] = ["compat", "held", "lib", "registry", "shared"];
+    let sources = BTreeMap::from_iter(sources());
+    let registry = &sources["actors/src/registry.rs"];
+    for (path, text) in &sources {
+        let name = path.strip_prefix("actors/src/").and_then(|name| name.strip_suffix(".rs"));
+        let Some(name) = name.filter(|name| !name.contains('/') && !OTHERS.contains(name)) else { continue };
+        assert!(text.contains(" Actor for "), "{path} has no actor: move it into actors/src/shared");
+        // There is one service actor per service, and the services actor holds their links.
+        assert!(name == "service" || registry.contains(&format!("pub {name}: Link<")), "{name} has no link");
+    }
 }
 
 #[test]

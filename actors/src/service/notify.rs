@@ -53,7 +53,7 @@ pub struct Ear {
 
 impl Ear {
     pub fn new(socket: BorrowedFd<'_>, uid: u32) -> std::io::Result<Self> {
-        // `run.rs` explains why this deprecated constructor is safe here.
+        // `shared/run.rs` explains why this deprecated constructor is safe here.
         #[expect(deprecated)]
         let socket = AsyncFd::new(socket.try_clone_to_owned()?)?;
         Ok(Self { socket, uid })

@@ -65,7 +65,10 @@ async fn a_panic_closes_the_call_restarts_the_actor_and_spares_its_siblings() {
     assert_eq!(second.ask(Generation).await, Ok(0), "the sibling was not touched");
     let panics = book.read();
     assert_eq!(panics["first"].count, 1);
-    assert!(panics["first"].last.starts_with("a wire crossed (actors/src/supervise_tests.rs:"), "{panics:?}");
+    assert!(
+        panics["first"].last.starts_with("a wire crossed (actors/src/shared/supervise_tests.rs:"),
+        "{panics:?}"
+    );
     assert!(!panics.contains_key("second"));
 }
 
