@@ -52,7 +52,7 @@ crate::facts::claim_publisher!(Service);
 const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// The interval at which a running service's resource use is sampled for status. The kernel enforces the
 /// limits.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const CHECK_LIMITS_EVERY: Duration = Duration::from_secs(3);
 
 /// The handles through which this actor notifies the services actor and publishes its status.
 #[derive(Clone)]
@@ -81,13 +81,13 @@ pub struct ServiceActor {
     /// The times of recent crashes, measured from the start of this actor.
     crashes: Vec<Duration>,
     /// The future that reads the child's notify socket, if its profile has one.
-    hearing: Option<SpawnHandle>,
+    notify_listener: Option<SpawnHandle>,
     /// The last `STATUS=` of this run, or the result of a job's last run.
     message: String,
     /// The limits that the running service has hit.
-    walls: Vec<Wall>,
+    limits_hit: Vec<Wall>,
     /// The services in `after` that have been seen unhealthy since this one was last launched.
-    missed: BTreeSet<String>,
+    failed_dependencies: BTreeSet<String>,
     /// The callers of `Stop` that are waiting for the service to stop.
     waiters: Vec<oneshot::Sender<()>>,
 }
@@ -134,7 +134,7 @@ pub enum CannotReload {
 
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Happened(Event);
+struct MachineEvent(Event);
 
 impl ServiceActor {
     pub fn new(
@@ -155,10 +155,10 @@ impl ServiceActor {
             liveness_probe: None,
             last_restart: None,
             crashes: Vec::new(),
-            hearing: None,
+            notify_listener: None,
             message: String::new(),
-            walls: Vec::new(),
-            missed: BTreeSet::new(),
+            limits_hit: Vec::new(),
+            failed_dependencies: BTreeSet::new(),
             waiters: Vec::new(),
         }
     }
@@ -178,7 +178,7 @@ impl ServiceActor {
             for probe in [self.readiness_probe.take(), self.liveness_probe.take()].into_iter().flatten() {
                 context.cancel_future(probe);
             }
-            self.walls.clear();
+            self.limits_hit.clear();
         }
         // Leaving `Stopping` completes a stop, even if the service was started again at once.
         let was_stopping = before == Phase::Stopping && self.state.phase != before;
@@ -227,7 +227,7 @@ impl ServiceActor {
                 self.watch_liveness(context);
             }
             Action::SetTimer { number, after } => {
-                context.notify_later(Happened(Event::Timer(number)), after);
+                context.notify_later(MachineEvent(Event::Timer(number)), after);
             }
             Action::Signal => self.on_child("signal", |plan, child| {
                 child.signal(plan.stop_signal)?;
@@ -262,13 +262,13 @@ impl ServiceActor {
 
     fn spawn(&mut self, step: Option<usize>, context: &mut Context<Self>) {
         let previous = self.run.take();
-        if let Some(hearing) = self.hearing.take() {
-            context.cancel_future(hearing);
+        if let Some(notify_listener) = self.notify_listener.take() {
+            context.cancel_future(notify_listener);
         }
         if self.state.job.is_none() {
             self.message.clear();
         }
-        self.missed = self.unhealthy_dependencies();
+        self.failed_dependencies = self.unhealthy_dependencies();
         let (launch, plan) = (self.launch.clone(), Arc::clone(&self.plan));
         let facts = self.links.facts.clone();
         let spawned = async move {
@@ -307,7 +307,7 @@ impl ServiceActor {
 
     fn watch(&mut self, run: Run, context: &mut Context<Self>) {
         self.watch_exit(&run, context);
-        self.watch_words(&run, context);
+        self.watch_notify_socket(&run, context);
         self.run = Some(run);
     }
 }
@@ -322,9 +322,9 @@ impl Actor for ServiceActor {
             self.state.restarts = previous.restarts;
             self.message.clone_from(&previous.message);
         }
-        context.run_interval(LOOK_EVERY, |actor, context| {
-            actor.look();
-            actor.return_with_dependency(context);
+        context.run_interval(CHECK_LIMITS_EVERY, |actor, context| {
+            actor.check_limits();
+            actor.start_if_dependency_recovered(context);
         });
         match self.links.facts.run(&self.plan.name) {
             Some(run) => {
@@ -403,10 +403,10 @@ impl Handler<Reload> for ServiceActor {
     }
 }
 
-impl Handler<Happened> for ServiceActor {
+impl Handler<MachineEvent> for ServiceActor {
     type Result = ();
 
-    fn handle(&mut self, Happened(event): Happened, context: &mut Self::Context) {
+    fn handle(&mut self, MachineEvent(event): MachineEvent, context: &mut Self::Context) {
         self.apply(event, context);
     }
 }

@@ -71,10 +71,11 @@ pub struct ServicesActor {
 
 #[derive(Default)]
 struct Starting {
-    told: BTreeSet<String>,
+    /// The services whose actors have been sent `Start`.
+    requested: BTreeSet<String>,
     /// The services whose actors have acknowledged `Start`. Until then, a service's state (such as `Stopped`)
     /// dates from before this start and must be ignored.
-    heard: BTreeSet<String>,
+    acknowledged: BTreeSet<String>,
 }
 
 /// Starts every service in dependency order, and notifies the boot actor once each has been spawned or has
@@ -208,7 +209,7 @@ impl ServicesActor {
     fn advance(&mut self, context: &mut Context<Self>) {
         let mut order = self.roster.order();
         order.retain(|node| self.to.facts.runs_here(&node.name));
-        let Some(Starting { told, heard }) = &mut self.starting else { return };
+        let Some(Starting { requested, acknowledged }) = &mut self.starting else { return };
         let services = self.to.facts.services();
         let settled: BTreeMap<String, bool> = order
             .iter()
@@ -217,49 +218,55 @@ impl ServicesActor {
                 // A job is `Starting` while it runs again after a failure, and nothing waits for its result.
                 let is_retried_job = state == ServiceState::Starting
                     && self.to.facts.policy(&node.name).is_some_and(|policy| policy.job().is_some());
-                (node.name.clone(), heard.contains(&node.name) && (state.is_settled() || is_retried_job))
+                (
+                    node.name.clone(),
+                    acknowledged.contains(&node.name) && (state.is_settled() || is_retried_job),
+                )
             })
             .collect();
         // A new node learns from its first membership list whether to join a Raft group or bootstrap one, so
         // the services that join one wait for that list.
         let node = self.to.facts.node();
-        let unheard = !node.listed && node.identity.is_some_and(|identity| identity.first == Some(false));
-        let waits =
-            |name: &String| unheard && self.roster.plans.iter().any(|plan| plan.joins && plan.name == *name);
-        for name in order::may_start(&order, told, &settled) {
+        let awaits_peer_list =
+            !node.listed && node.identity.is_some_and(|identity| identity.first == Some(false));
+        let waits = |name: &String| {
+            awaits_peer_list && self.roster.plans.iter().any(|plan| plan.joins && plan.name == *name)
+        };
+        for name in order::may_start(&order, requested, &settled) {
             if waits(&name) {
                 continue;
             }
             let Some(link) = self.links.get(&name).cloned() else { continue };
-            told.insert(name.clone());
+            requested.insert(name.clone());
             let start = async move { link.ask(service::Start).await.is_ok() };
             context.spawn(
-                fut::wrap_future::<_, Self>(start)
-                    .map(|heard, actor, context| actor.heard(name, heard, context)),
+                fut::wrap_future::<_, Self>(start).map(|is_acknowledged, actor, context| {
+                    actor.start_answered(name, is_acknowledged, context)
+                }),
             );
         }
-        let all_told = order.iter().all(|node| told.contains(&node.name));
+        let all_requested = order.iter().all(|node| requested.contains(&node.name));
         // The boot does not wait for readiness: a running main process is enough. The status shows the rest.
-        let had_its_chance = |name: &str| {
+        let is_spawned_or_settled = |name: &str| {
             settled.get(name).is_some_and(|settled| *settled)
                 || services
                     .get(name)
                     .is_some_and(|status| status.state != ServiceState::Preparing && status.pid.is_some())
         };
-        if all_told && order.iter().all(|node| had_its_chance(&node.name)) {
+        if all_requested && order.iter().all(|node| is_spawned_or_settled(&node.name)) {
             self.starting = None;
             let _ = self.to.boot.tell(BootEvent(Event::AllSpawned));
         }
     }
 
-    fn heard(&mut self, name: String, heard: bool, context: &mut Context<Self>) {
+    fn start_answered(&mut self, name: String, is_acknowledged: bool, context: &mut Context<Self>) {
         let Some(starting) = &mut self.starting else { return };
-        if heard {
-            starting.heard.insert(name);
+        if is_acknowledged {
+            starting.acknowledged.insert(name);
             self.advance(context);
         } else {
             // The service's actor is restarting. The next call of `advance` sends `Start` again.
-            starting.told.remove(&name);
+            starting.requested.remove(&name);
         }
     }
 

@@ -17,7 +17,7 @@ use super::poll::{Poll, Report};
 use crate::describe;
 use crate::facts::{Departure, Facts};
 use crate::roles::may_ask;
-use crate::service::group::{self, Counted, ListError, PATIENCE};
+use crate::service::group::{self, GroupMembers, ListError, REQUEST_TIMEOUT};
 use crate::service::probe::{self, Target};
 use crate::service::replicas::{Record, address, rebuilt_by};
 
@@ -121,12 +121,18 @@ impl GroupClient {
         Some(format!("http://{origin}{path}"))
     }
 
-    async fn list(&self, url: &Template, via: &str) -> Result<Counted, ListError> {
-        group::nodes(&self.client(PATIENCE), &self.expand_at(url, via).map_err(ListError::Failed)?).await
+    async fn list(&self, url: &Template, via: &str) -> Result<GroupMembers, ListError> {
+        group::nodes(&self.client(REQUEST_TIMEOUT), &self.expand_at(url, via).map_err(ListError::Failed)?)
+            .await
     }
 
     async fn remove(&self, node_id: &str, via: &str) -> Result<(), String> {
-        group::take_out(&self.client(PATIENCE), &self.expand_at(&self.membership.remove, via)?, node_id).await
+        group::remove_member(
+            &self.client(REQUEST_TIMEOUT),
+            &self.expand_at(&self.membership.remove, via)?,
+            node_id,
+        )
+        .await
     }
 
     async fn is_ready(&self, node_id: &str) -> Result<(), String> {
@@ -211,7 +217,7 @@ impl GroupClient {
     pub async fn compare(&self, leader: &str, routine: bool) -> Result<(), String> {
         let path = if routine { "/replica/check?routine" } else { "/replica/check" };
         let url = self.url(leader, path).ok_or_else(|| format!("the leader {leader} is not a member"))?;
-        match self.client(PATIENCE).post(&url).send().await {
+        match self.client(REQUEST_TIMEOUT).post(&url).send().await {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => Err(format!("{url} answered {}", answer.status())),
             Err(error) => Err(format!("{url}: {error}")),

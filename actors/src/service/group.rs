@@ -9,12 +9,12 @@ use orama_protocol::node_id;
 use serde_json::{Value, json};
 
 /// The timeout for one request to a service.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The size limit of a member list. Each of up to 250 nodes takes about 200 bytes.
 const ANSWER_LIMIT_BYTES: usize = 256 * 1024;
 
 /// The members of a service's group, by node id.
-pub(crate) type Counted = BTreeMap<String, Ipv4Addr>;
+pub(crate) type GroupMembers = BTreeMap<String, Ipv4Addr>;
 
 /// Why a service did not list its members.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,10 +33,10 @@ pub(crate) fn client(volume_root: &Path, service: &str, patience: Duration) -> a
     crate::peers::client(patience, password.as_deref().map(String::as_str))
 }
 
-pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, ListError> {
+pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<GroupMembers, ListError> {
     let failed = |error: &dyn std::fmt::Display| ListError::Failed(format!("{url}: {error}"));
     // The client's timeout covers only the response headers, so the body needs its own.
-    let mut answer = client.get(url).send().await.map_err(|error| failed(&error))?.timeout(PATIENCE);
+    let mut answer = client.get(url).send().await.map_err(|error| failed(&error))?.timeout(REQUEST_TIMEOUT);
     if answer.status() == 401 {
         return Err(ListError::Unauthorized(url.to_owned()));
     }
@@ -46,31 +46,31 @@ pub(crate) async fn nodes(client: &awc::Client, url: &str) -> Result<Counted, Li
     let body = answer.body().limit(ANSWER_LIMIT_BYTES).await.map_err(|error| failed(&error))?;
     let json = serde_json::from_slice(&body)
         .map_err(|error| ListError::Failed(format!("{url} returned invalid JSON: {error}")))?;
-    let mut counted = Counted::new();
-    note_nodes(&json, &mut counted);
-    Ok(counted)
+    let mut found = GroupMembers::new();
+    collect_node_ids(&json, &mut found);
+    Ok(found)
 }
 
 /// Collects every JSON string and key that is a node id, wherever it appears.
-fn note_nodes(json: &Value, counted: &mut Counted) {
+fn collect_node_ids(json: &Value, found: &mut GroupMembers) {
     let mut note = |text: &str| {
         let address = text.strip_prefix("node-").and_then(|address| address.parse().ok());
         if let Some(address) = address.filter(|address| node_id(*address) == text) {
-            counted.insert(text.to_owned(), address);
+            found.insert(text.to_owned(), address);
         }
     };
     match json {
         Value::String(text) => note(text),
-        Value::Array(values) => values.iter().for_each(|value| note_nodes(value, counted)),
+        Value::Array(values) => values.iter().for_each(|value| collect_node_ids(value, found)),
         Value::Object(members) => {
             members.keys().for_each(|name| note(name));
-            members.values().for_each(|value| note_nodes(value, counted));
+            members.values().for_each(|value| collect_node_ids(value, found));
         }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-pub(crate) async fn take_out(client: &awc::Client, url: &str, node_id: &str) -> Result<(), String> {
+pub(crate) async fn remove_member(client: &awc::Client, url: &str, node_id: &str) -> Result<(), String> {
     match client.delete(url).send_json(&json!({ "id": node_id })).await {
         Ok(answer) if answer.status().is_success() => Ok(()),
         Ok(answer) => Err(format!("{url} answered {} for {node_id}", answer.status())),
@@ -88,9 +88,9 @@ mod tests {
             "node-10.0.0.2": { "addr": "10.0.0.2:4002", "voter": true },
             "others": [{ "id": "node-10.0.0.3" }, "node-10.0.0.300", "xnode-10.0.0.4", "node-010.0.0.5", 7, null],
         });
-        let mut counted = Counted::new();
-        note_nodes(&answer, &mut counted);
-        assert_eq!(counted.keys().collect::<Vec<_>>(), ["node-10.0.0.2", "node-10.0.0.3"]);
-        assert_eq!(counted["node-10.0.0.3"], Ipv4Addr::new(10, 0, 0, 3));
+        let mut found = GroupMembers::new();
+        collect_node_ids(&answer, &mut found);
+        assert_eq!(found.keys().collect::<Vec<_>>(), ["node-10.0.0.2", "node-10.0.0.3"]);
+        assert_eq!(found["node-10.0.0.3"], Ipv4Addr::new(10, 0, 0, 3));
     }
 }

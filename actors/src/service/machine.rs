@@ -231,7 +231,7 @@ fn step_daemon(rules: &Rules, next: &mut State, event: Event, now: Duration, jit
         },
         Event::Ready => match state.phase {
             Phase::Starting => next.ready(rules, now),
-            Phase::Running => next.serves(),
+            Phase::Running => next.mark_ready(),
             _ => Vec::new(),
         },
         Event::Overdue(why) => match state.phase {

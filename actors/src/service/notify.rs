@@ -30,7 +30,7 @@ pub struct Said {
 
 impl Said {
     /// Parses one datagram. Unsupported names (STOPPING, RELOADING, WATCHDOG, …) are ignored.
-    fn hear(&mut self, datagram: &[u8]) {
+    fn add_datagram(&mut self, datagram: &[u8]) {
         for line in String::from_utf8_lossy(datagram).lines() {
             match line.split_once('=') {
                 Some(("READY", "1")) => self.ready = true,
@@ -62,25 +62,25 @@ impl Ear {
     /// Waits for at least one datagram, and returns the content of the batch.
     pub async fn listen(&self) -> std::io::Result<Said> {
         let mut said = Said::default();
-        let mut heard = 0;
+        let mut datagrams = 0;
         loop {
             let mut guard = self.socket.readable().await?;
-            while heard < BATCH {
+            while datagrams < BATCH {
                 match guard.try_io(|socket| receive(socket.get_ref())) {
                     Ok(received) => {
                         let (datagram, uid) = received?;
-                        heard += 1;
+                        datagrams += 1;
                         if uid == Some(self.uid) {
-                            said.hear(&datagram);
+                            said.add_datagram(&datagram);
                         }
                     }
                     Err(_would_block) => break,
                 }
             }
-            if heard >= BATCH {
+            if datagrams >= BATCH {
                 tokio::time::sleep(PAUSE).await;
             }
-            if heard > 0 {
+            if datagrams > 0 {
                 return Ok(said);
             }
         }
@@ -122,7 +122,7 @@ mod tests {
 
     fn said(datagram: &[u8]) -> (bool, Option<String>) {
         let mut said = Said::default();
-        said.hear(datagram);
+        said.add_datagram(datagram);
         (said.ready, said.status)
     }
 

@@ -34,12 +34,12 @@ pub(crate) fn is_given_up(facts: &Facts, service: &str) -> bool {
 impl ServiceActor {
     pub(super) fn publish(&self) {
         let unready = self.state.unready.iter().map(|why| format!("{NOT_READY}{why}"));
-        let problems: Vec<String> = unready.chain(self.walls.iter().map(ToString::to_string)).collect();
+        let problems: Vec<String> = unready.chain(self.limits_hit.iter().map(ToString::to_string)).collect();
         // `self.run` outlives its process until the machine's final kill, so check the phase before reporting
         // a pid.
         let alive = matches!(self.state.phase, Phase::Starting | Phase::Running | Phase::Stopping);
         let service = self.run.as_ref().filter(|run| alive && !self.state.is_idle() && run.step.is_none());
-        let serves = self.state.unready.is_none() && !self.walls.iter().any(Wall::stops_serving);
+        let serves = self.state.unready.is_none() && !self.limits_hit.iter().any(Wall::stops_serving);
         self.links.facts.publish_service(
             PUBLISHER,
             &self.plan.name,
@@ -104,7 +104,7 @@ impl ServiceActor {
         };
         let failure = result.err().map(|why| format!("job {} has failed: {why}", self.plan.name));
         self.links.facts.report_alarm(&self.alarm(JOB_ALARM), failure);
-        self.walls.clear();
+        self.limits_hit.clear();
         self.report_killed_worker();
     }
 

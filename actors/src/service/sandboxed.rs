@@ -88,8 +88,8 @@ impl SandboxLauncher {
             self.facts.variables().ok_or_else(|| LaunchFailure("the node is not enrolled yet".into()))?;
         let seat = Seat::of(service, &self.volume_root);
         if !policy.cluster.join.is_empty() && !seat.has_joined() {
-            let told = || seat::told(policy, &self.facts, &self.volume_root);
-            variables.joins = seat.joins(told).map_err(|error| chain(&error))?;
+            let choose_join = || seat::told(policy, &self.facts, &self.volume_root);
+            variables.joins = seat.joins(choose_join).map_err(|error| chain(&error))?;
             if self.facts.is_leaving() && !policy.cluster.replica.is_empty() {
                 variables.joins = variables.joins.map(|_| JoinAs::Replica);
             }
@@ -137,15 +137,15 @@ impl SandboxLauncher {
         }
         let notify = running.take_notify();
         let account = policy.data_dir().and_then(|path| Account::find(path, policy.uid).ok());
-        let (mut broken_promise, joins) = (ready.prepared.fence().broken_promise(), ready.joins);
-        if let Some(lacks) = broken_promise.take_if(|_| !self.has_own_kernel) {
+        let (mut kernel_lacks, joins) = (ready.prepared.fence().broken_promise(), ready.joins);
+        if let Some(lacks) = kernel_lacks.take_if(|_| !self.has_own_kernel) {
             tracing::info!(service = %policy.name, "less confined than on a node: the host's kernel lacks {lacks}");
         }
         Box::new(Confined {
             running,
             notify,
             account,
-            broken_promise,
+            kernel_lacks,
             joins,
             step: None,
             success: Success::default(),
@@ -237,7 +237,7 @@ struct Confined {
     running: Running,
     notify: Option<OwnedFd>,
     account: Option<Account>,
-    broken_promise: Option<String>,
+    kernel_lacks: Option<String>,
     joins: Option<Seat>,
     /// The prepare step that this process runs, if it is not the service.
     step: Option<Step>,
@@ -290,7 +290,7 @@ impl Child for Confined {
     }
 
     fn broken_promise(&self) -> Option<&str> {
-        self.broken_promise.as_deref()
+        self.kernel_lacks.as_deref()
     }
 
     fn became_ready(&self) {

@@ -71,8 +71,8 @@ impl Seat {
     }
 
     /// Returns how the service must join, or `None` if it has joined or bootstraps. If no choice is recorded
-    /// yet, `told` makes it.
-    pub fn joins(&self, told: impl FnOnce() -> Option<JoinAs>) -> Result<Option<JoinAs>, VaultError> {
+    /// yet, `choose` makes it.
+    pub fn joins(&self, choose: impl FnOnce() -> Option<JoinAs>) -> Result<Option<JoinAs>, VaultError> {
         if self.has_joined() {
             return Ok(None);
         }
@@ -84,13 +84,13 @@ impl Seat {
             }
             return Ok(Some(if *joining == AS_REPLICA { JoinAs::Replica } else { JoinAs::Voter }));
         }
-        let told = told();
-        match told {
+        let choice = choose();
+        match choice {
             Some(JoinAs::Voter) => write_atomically(&self.joining, AS_VOTER, 0o600)?,
             Some(JoinAs::Replica) => write_atomically(&self.joining, AS_REPLICA, 0o600)?,
             None => {}
         }
-        Ok(told)
+        Ok(choice)
     }
 
     pub fn has_joined(&self) -> bool {

@@ -13,7 +13,7 @@ use super::notify::{Ear, Said};
 use super::probe::{ProbeError, Target};
 use super::reasons::{self, Ending, Limits, Wall};
 use super::verdict::{Failure, Liveness, READY_TIMEOUT, Readiness};
-use super::{Happened, PROBE_EVERY, PUBLISHER, ReadinessPlan, Run, ServiceActor, probe};
+use super::{MachineEvent, PROBE_EVERY, PUBLISHER, ReadinessPlan, Run, ServiceActor, probe};
 use crate::ports::Exit;
 use crate::run::wait_for_exit;
 
@@ -35,13 +35,13 @@ impl ServiceActor {
 
     pub(super) fn await_ready(&mut self, context: &mut Context<Self>) {
         let overdue = match &self.plan.readiness {
-            // The service reports readiness on its notify socket, which `hear` reads.
+            // The service reports readiness on its notify socket, which `read_notifications` reads.
             ReadinessPlan::Notify => return,
             ReadinessPlan::Wait(_, overdue) => *overdue,
             ReadinessPlan::None | ReadinessPlan::Probe(_) => Duration::MAX,
         };
         let Some(target) = self.readiness_target() else {
-            context.notify(Happened(Event::Ready));
+            context.notify(MachineEvent(Event::Ready));
             return;
         };
         let waiting = async move {
@@ -85,36 +85,37 @@ impl ServiceActor {
     }
 
     /// Starts reading the service's notify socket. That of a prepare step is ignored.
-    pub(super) fn watch_words(&mut self, run: &Run, context: &mut Context<Self>) {
+    pub(super) fn watch_notify_socket(&mut self, run: &Run, context: &mut Context<Self>) {
         let Some(socket) = run.child.notify_socket().filter(|_| run.step.is_none()) else { return };
         match Ear::new(socket, self.plan.uid) {
-            Ok(ear) => self.hear(ear, context),
+            Ok(socket) => self.read_notifications(socket, context),
             Err(error) => {
                 tracing::error!(service = %self.plan.name, "cannot read the notify socket: {error}");
             }
         }
     }
 
-    fn hear(&mut self, ear: Ear, context: &mut Context<Self>) {
-        let listening = async move { (ear.listen().await, ear) };
-        let handle = context.spawn(listening.into_actor(self).map(|(said, ear), actor, context| {
-            let Said { ready, status } = match said {
-                Ok(said) => said,
-                Err(error) => {
-                    tracing::error!(service = %actor.plan.name, "cannot read the notify socket: {error}");
-                    return;
+    fn read_notifications(&mut self, socket: Ear, context: &mut Context<Self>) {
+        let listening = async move { (socket.listen().await, socket) };
+        let handle =
+            context.spawn(listening.into_actor(self).map(|(notification, socket), actor, context| {
+                let Said { ready, status } = match notification {
+                    Ok(notification) => notification,
+                    Err(error) => {
+                        tracing::error!(service = %actor.plan.name, "cannot read the notify socket: {error}");
+                        return;
+                    }
+                };
+                if let Some(text) = status {
+                    actor.message = text;
+                    actor.publish();
                 }
-            };
-            if let Some(text) = status {
-                actor.message = text;
-                actor.publish();
-            }
-            if ready {
-                actor.apply(Event::Ready, context);
-            }
-            actor.hear(ear, context);
-        }));
-        self.hearing = Some(handle);
+                if ready {
+                    actor.apply(Event::Ready, context);
+                }
+                actor.read_notifications(socket, context);
+            }));
+        self.notify_listener = Some(handle);
     }
 
     pub(super) fn watch_liveness(&mut self, context: &mut Context<Self>) {
@@ -206,14 +207,14 @@ impl ServiceActor {
 
     /// Starts a service that was given up, once a dependency that was unhealthy since its last launch has
     /// recovered.
-    pub(super) fn return_with_dependency(&mut self, context: &mut Context<Self>) {
+    pub(super) fn start_if_dependency_recovered(&mut self, context: &mut Context<Self>) {
         if self.plan.after.is_empty() || !self.links.facts.node().phase.may_run_services() {
             return;
         }
         let unhealthy = self.unhealthy_dependencies();
-        self.missed.extend(unhealthy.iter().cloned());
+        self.failed_dependencies.extend(unhealthy.iter().cloned());
         if self.state.phase == Phase::Failed
-            && let Some(name) = self.missed.difference(&unhealthy).next()
+            && let Some(name) = self.failed_dependencies.difference(&unhealthy).next()
         {
             tracing::info!(service = %self.plan.name, "starting the service again, as {name} is healthy now");
             self.apply(Event::Start, context);
@@ -221,22 +222,22 @@ impl ServiceActor {
     }
 
     /// Compares what the running service uses with its limits.
-    pub(super) fn look(&mut self) {
+    pub(super) fn check_limits(&mut self) {
         let Some(run) = self.run.as_ref().filter(|_| self.state.phase == Phase::Running) else { return };
         let usage = run.child.usage();
         self.report_quota(&usage);
         if self.state.job.is_none() {
             self.report_killed_worker();
         }
-        let mut walls = reasons::walls(&self.plan.limits, &run.before, &usage, run.output.is_closed());
-        walls.extend(is_stopped(run.child.pid()).then_some(Wall::Paused));
-        walls.extend(run.child.broken_promise().map(|lacks| Wall::Kernel(lacks.to_owned())));
-        if walls == self.walls {
+        let mut limits_hit = reasons::walls(&self.plan.limits, &run.before, &usage, run.output.is_closed());
+        limits_hit.extend(is_stopped(run.child.pid()).then_some(Wall::Paused));
+        limits_hit.extend(run.child.broken_promise().map(|lacks| Wall::Kernel(lacks.to_owned())));
+        if limits_hit == self.limits_hit {
             return;
         }
-        for wall in walls.iter().filter(|wall| !self.walls.iter().any(|old| old.is_like(wall))) {
-            tracing::warn!(service = %self.plan.name, "{wall}");
-            if let Wall::Kernel(lacks) = wall {
+        for limit in limits_hit.iter().filter(|limit| !self.limits_hit.iter().any(|old| old.is_like(limit))) {
+            tracing::warn!(service = %self.plan.name, "{limit}");
+            if let Wall::Kernel(lacks) = limit {
                 // Every service lacks the same features, so the text names no service and yields a single
                 // alarm.
                 let text =
@@ -244,7 +245,7 @@ impl ServiceActor {
                 self.links.facts.raise_alarm(&text);
             }
         }
-        self.walls = walls;
+        self.limits_hit = limits_hit;
         self.publish();
     }
 }

@@ -12,10 +12,14 @@ pub struct Node {
 /// Returns the services that have not been told to start and whose dependencies have all settled. A
 /// dependency that is missing from `settled` (its profile was rejected, or this image lacks it) is not waited
 /// for.
-pub fn may_start(order: &[Node], told: &BTreeSet<String>, settled: &BTreeMap<String, bool>) -> Vec<String> {
+pub fn may_start(
+    order: &[Node],
+    requested: &BTreeSet<String>,
+    settled: &BTreeMap<String, bool>,
+) -> Vec<String> {
     order
         .iter()
-        .filter(|node| !told.contains(&node.name))
+        .filter(|node| !requested.contains(&node.name))
         .filter(|node| node.after.iter().all(|name| settled.get(name).copied().unwrap_or(true)))
         .map(|node| node.name.clone())
         .collect()
@@ -52,14 +56,14 @@ mod tests {
     #[test]
     fn waits_for_predecessors_and_for_nothing_else() {
         let order = [node("rqlite", &[]), node("olric", &[]), node("gateway", &["rqlite", "olric", "gone"])];
-        let mut told = BTreeSet::new();
+        let mut requested = BTreeSet::new();
         let mut settled: BTreeMap<_, _> = order.iter().map(|node| (node.name.clone(), false)).collect();
-        assert_eq!(may_start(&order, &told, &settled), ["rqlite", "olric"]);
-        told.extend(["rqlite".to_owned(), "olric".to_owned()]);
+        assert_eq!(may_start(&order, &requested, &settled), ["rqlite", "olric"]);
+        requested.extend(["rqlite".to_owned(), "olric".to_owned()]);
         settled.insert("rqlite".into(), true);
-        assert!(may_start(&order, &told, &settled).is_empty());
+        assert!(may_start(&order, &requested, &settled).is_empty());
         settled.insert("olric".into(), true);
-        assert_eq!(may_start(&order, &told, &settled), ["gateway"]);
+        assert_eq!(may_start(&order, &requested, &settled), ["gateway"]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use orama_protocol::replicas::Replica;
 
 use super::Halt;
 use crate::membership::poll::{Poll, Report};
-use crate::service::group::{Counted, ListError};
+use crate::service::group::{GroupMembers, ListError};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::membership) enum Request {
@@ -33,7 +33,7 @@ pub(in crate::membership) enum Request {
     },
 }
 
-type Listing = Result<Counted, ListError>;
+type Listing = Result<GroupMembers, ListError>;
 
 /// The replies received during one duty. The maps are keyed by node id, and `removals` also by the node that
 /// was asked.

@@ -68,7 +68,7 @@ impl State {
         self.timer += 1;
         let pause = job.every.map(|every| (self.progress.began + every).saturating_sub(now));
         let next = Vec::from_iter(pause.map(|pause| self.set_timer(pause)));
-        [vec![Action::KillAll], self.serves(), next].concat()
+        [vec![Action::KillAll], self.mark_ready(), next].concat()
     }
 
     pub(in crate::service) fn is_idle(&self) -> bool {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::{Action, JITTER_PERCENT, Phase, Rules, State};
 
 /// The text added to the reason when a service is still running after its stop signal and grace period.
-const DEAF: &str = "it had to be killed";
+const KILLED_REASON: &str = "it had to be killed";
 /// A service that was given up counts as recovered once it has run for this long, or for its restart window
 /// if that is shorter.
-const STEADY: Duration = Duration::from_secs(60);
+const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 
 impl State {
     pub(super) fn start(&mut self, rules: &Rules) -> Vec<Action> {
@@ -33,10 +33,10 @@ impl State {
     pub(super) fn launch(&mut self, rules: &Rules) -> Vec<Action> {
         self.again = false;
         self.step = 0;
-        self.go_on(rules)
+        self.launch_next(rules)
     }
 
-    pub(super) fn go_on(&mut self, rules: &Rules) -> Vec<Action> {
+    pub(super) fn launch_next(&mut self, rules: &Rules) -> Vec<Action> {
         self.timer += 1;
         if self.step < rules.steps.len() {
             self.phase = Phase::Preparing;
@@ -50,7 +50,7 @@ impl State {
 
     pub(super) fn next_step(&mut self, rules: &Rules) -> Vec<Action> {
         self.step += 1;
-        self.go_on(rules)
+        self.launch_next(rules)
     }
 
     pub(super) fn await_step(&mut self, rules: &Rules) -> Vec<Action> {
@@ -94,10 +94,10 @@ impl State {
     }
 
     pub(super) fn ready(&mut self, rules: &Rules, now: Duration) -> Vec<Action> {
-        [self.serves(), self.run(rules, None, now)].concat()
+        [self.mark_ready(), self.run(rules, None, now)].concat()
     }
 
-    pub(super) fn serves(&mut self) -> Vec<Action> {
+    pub(super) fn mark_ready(&mut self) -> Vec<Action> {
         self.unready = None;
         if std::mem::replace(&mut self.was_ready, true) { Vec::new() } else { vec![Action::Announce] }
     }
@@ -108,7 +108,7 @@ impl State {
         self.reason.clear();
         self.running_since = Some(now);
         self.timer += 1;
-        let steady = self.is_retrying.then(|| self.set_timer(STEADY.min(rules.window)));
+        let steady = self.is_retrying.then(|| self.set_timer(RECOVERED_AFTER.min(rules.window)));
         [Action::Watch].into_iter().chain(steady).collect()
     }
 
@@ -197,8 +197,9 @@ impl State {
             Phase::Stopping => {
                 // Repeat the kill after each grace period, so that a kill without effect, or a child that
                 // cannot be reaped yet, does not leave the service in `Stopping` for ever.
-                if !self.reason.ends_with(DEAF) {
-                    self.reason.push_str(&format!("; after {} s {DEAF}", rules.stop_grace.as_secs_f64()));
+                if !self.reason.ends_with(KILLED_REASON) {
+                    self.reason
+                        .push_str(&format!("; after {} s {KILLED_REASON}", rules.stop_grace.as_secs_f64()));
                 }
                 vec![Action::KillAll, self.set_timer(rules.stop_grace)]
             }
@@ -208,7 +209,7 @@ impl State {
                 self.launch(rules)
             }
             Phase::Running if self.is_retrying && !self.was_ready => {
-                vec![self.set_timer(STEADY.min(rules.window))]
+                vec![self.set_timer(RECOVERED_AFTER.min(rules.window))]
             }
             Phase::Running => {
                 if std::mem::take(&mut self.is_retrying) {

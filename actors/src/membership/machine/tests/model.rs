@@ -11,7 +11,7 @@ use orama_protocol::replicas::{Check, Epoch, Position, Rebuild, Recovery, Replic
 use super::super::{Action, Duty, Replies, Request, SeatMarks, State, View, decide};
 use crate::facts::Departure;
 use crate::membership::poll::{Poll, Report};
-use crate::service::group::{Counted, ListError};
+use crate::service::group::{GroupMembers, ListError};
 use crate::service::replicas::{Record, address};
 use crate::statements::Accepted;
 
@@ -266,7 +266,7 @@ impl Cluster {
         Some(poll)
     }
 
-    fn list(&self, via: &str, only_voters: bool) -> Result<Counted, ListError> {
+    fn list(&self, via: &str, only_voters: bool) -> Result<GroupMembers, ListError> {
         let listed =
             self.members.iter().filter(|(_, votes)| self.nodes[via].has_data && (**votes || !only_voters));
         let listed = listed.map(|(node_id, _)| (node_id.clone(), address(node_id).unwrap()));
