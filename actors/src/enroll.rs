@@ -92,7 +92,7 @@ pub struct EnrollActor {
     /// volume.
     own_key: Option<PrivateKey>,
     /// An accepted configuration, until the gateway has registered the node.
-    agreed: Option<Agreed>,
+    agreed: Option<AcceptedConfig>,
     /// The URL and certificate pin of the gateway: the one in the image, until the owner names another.
     gateway: Option<(String, Pin)>,
     /// Whether the owner named the gateway. If so, the gateway must present an admission signed by the owner.
@@ -111,13 +111,13 @@ pub struct EnrollActor {
 }
 
 /// An accepted configuration, with everything else that provisioning needs.
-struct Agreed {
+struct AcceptedConfig {
     node: check::Checked,
     cluster_secret: Redacted,
     agent_token: AgentToken,
     first: Option<bool>,
     successions: Option<String>,
-    recovery: Option<recovery::Wish>,
+    recovery: Option<recovery::ValidRecoveryRequest>,
     /// Whether a peer will make a WireGuard handshake before the volume is formatted.
     handshake: bool,
 }
@@ -153,11 +153,11 @@ pub struct OpenEnrollment;
 
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Happened(Event);
+struct MachineEvent(Event);
 
 #[derive(Message)]
 #[rtype(result = "()")]
-struct Spoke(GatewayMessage);
+struct FromGateway(GatewayMessage);
 
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -234,15 +234,15 @@ impl EnrollActor {
             // Dropping the sender closes the WebSocket, which then produces `Event::Lost`.
             Action::HangUp => self.outgoing = None,
             Action::ReconnectAfter(pause) => {
-                context.notify_later(Happened(Event::ReconnectDue), pause);
+                context.notify_later(MachineEvent(Event::ReconnectDue), pause);
             }
             Action::Hello => self.hello(),
             Action::Accept => self.accept(),
-            Action::Refuse(reason) => self.say(NodeMessage::Refused { reason }),
+            Action::Refuse(reason) => self.send_to_gateway(NodeMessage::Refused { reason }),
             Action::Provision => self.provision(context),
-            Action::SayProvisioned => self.say(NodeMessage::Provisioned),
-            Action::SayFailed(reason) => self.say(NodeMessage::Failed { reason }),
-            Action::CloseForGood => self.close_for_good(context),
+            Action::SayProvisioned => self.send_to_gateway(NodeMessage::Provisioned),
+            Action::SayFailed(reason) => self.send_to_gateway(NodeMessage::Failed { reason }),
+            Action::CloseForGood => self.close_permanently(context),
         }
     }
 
@@ -281,7 +281,7 @@ impl EnrollActor {
         if let Some(timer) = self.expiry.take() {
             context.cancel_future(timer);
         }
-        self.expiry = Some(context.notify_later(Happened(Event::CodeExpired), code::LIFETIME));
+        self.expiry = Some(context.notify_later(MachineEvent(Event::CodeExpired), code::LIFETIME));
         // Bind before announcing, because a client may connect as soon as the console line appears.
         self.bind_page(context);
         self.announce();
@@ -375,16 +375,16 @@ impl EnrollActor {
                 Ok(client) => client,
                 Err(error) => return describe(&error),
             };
-            socket::converse(&client, (&url, &credential), &mut frames, |heard| {
+            socket::run_socket(&client, (&url, &credential), &mut frames, |heard| {
                 // The mailbox limits how many messages a gateway can queue here. An excess message is
                 // dropped, which fails the enrollment, and the operator has to repeat it.
-                let told = match heard {
-                    socket::Heard::Connected(time) => {
+                let is_delivered = match heard {
+                    socket::SocketEvent::Connected(time) => {
                         address.try_send(Connected(time.map(OtherClock::says))).is_ok()
                     }
-                    socket::Heard::Message(message) => address.try_send(Spoke(*message)).is_ok(),
+                    socket::SocketEvent::Message(message) => address.try_send(FromGateway(*message)).is_ok(),
                 };
-                if !told {
+                if !is_delivered {
                     tracing::warn!("the gateway sends faster than this node can read");
                 }
             })
@@ -413,7 +413,7 @@ impl EnrollActor {
             version: self.settings.version.clone(),
             arch: self.settings.arch.clone(),
         };
-        self.say(hello);
+        self.send_to_gateway(hello);
     }
 
     /// Validates a configuration and, if it is good, keeps it until the gateway has registered the node.
@@ -436,7 +436,7 @@ impl EnrollActor {
         let recovery = recovery::wish(config.admission.as_ref(), recovery, &expected, &mut checked);
         let recovery = recovery.map_err(|error| describe(&error))?;
         let agent_token = AgentToken::generate().map_err(|error| describe(&error))?;
-        self.agreed = Some(Agreed {
+        self.agreed = Some(AcceptedConfig {
             node: checked,
             cluster_secret: config.cluster_secret,
             agent_token,
@@ -452,10 +452,10 @@ impl EnrollActor {
     fn accept(&mut self) {
         let Some(agreed) = &self.agreed else { return };
         let agent_token = Redacted::new(agreed.agent_token.expose().to_owned());
-        self.say(NodeMessage::Accepted { agent_token });
+        self.send_to_gateway(NodeMessage::Accepted { agent_token });
     }
 
-    fn say(&mut self, message: NodeMessage) {
+    fn send_to_gateway(&mut self, message: NodeMessage) {
         let full = self.outgoing.as_ref().is_some_and(|outgoing| outgoing.try_send(message).is_err());
         if full {
             tracing::warn!("cannot send to the gateway: its connection is stalled");
@@ -463,7 +463,7 @@ impl EnrollActor {
         }
     }
 
-    fn close_for_good(&mut self, context: &mut Context<Self>) {
+    fn close_permanently(&mut self, context: &mut Context<Self>) {
         // The socket task still sends the queued messages after the sender is dropped.
         self.outgoing = None;
         self.own_key = None;
@@ -502,10 +502,10 @@ impl Handler<OpenEnrollment> for EnrollActor {
     }
 }
 
-impl Handler<Happened> for EnrollActor {
+impl Handler<MachineEvent> for EnrollActor {
     type Result = ();
 
-    fn handle(&mut self, Happened(event): Happened, context: &mut Self::Context) {
+    fn handle(&mut self, MachineEvent(event): MachineEvent, context: &mut Self::Context) {
         self.apply(event, context);
     }
 }
@@ -519,10 +519,10 @@ impl Handler<Connected> for EnrollActor {
     }
 }
 
-impl Handler<Spoke> for EnrollActor {
+impl Handler<FromGateway> for EnrollActor {
     type Result = ();
 
-    fn handle(&mut self, Spoke(message): Spoke, context: &mut Self::Context) {
+    fn handle(&mut self, FromGateway(message): FromGateway, context: &mut Self::Context) {
         let event = match message {
             GatewayMessage::Waiting => Event::Acknowledged,
             GatewayMessage::Rejected { .. } => Event::Rejected,

@@ -63,7 +63,7 @@ pub struct UnlockActor {
     owner: Option<owner::OwnerWait>,
     /// The key, if the owner supplied it although guardians keep it. `Mount` stores it in the volume for the
     /// custody actor's next reshare.
-    recovered: Option<owner::Kept>,
+    recovered: Option<owner::RecoveredKey>,
     /// Serializes attempts to open the volume, since the owner may supply the key just as enough shares
     /// arrive.
     opening: Arc<Mutex<()>>,
@@ -320,7 +320,7 @@ fn close_when_idle(volume: &dyn DataVolume) -> Result<(), CloseError> {
 fn mount(
     volume: &dyn DataVolume,
     sealed: &SealedRecord,
-    recovered: Option<&owner::Kept>,
+    recovered: Option<&owner::RecoveredKey>,
 ) -> Result<(AgentToken, Result<(), MountProblem>), MountProblem> {
     volume.mount().map_err(MountProblem::Mount)?;
     let vault = Vault::at(volume.root());

@@ -50,8 +50,8 @@ mod swarm;
 use dropped::Dropped;
 use install::Job;
 pub use machine::Excused;
-use machine::{Action, Denied, Event, Look, Machine, Running};
-use memory::Memory;
+use machine::{Action, CheckRequest, Denied, Event, Machine, Running};
+use memory::UpdateRecord;
 pub use rollback::{RollBack, RollbackRefused};
 use select::Chosen;
 pub use serve::{serve, serve_node};
@@ -122,11 +122,11 @@ pub struct UpdateActor {
     console: Arc<dyn Console>,
     first_check: Duration,
     started: Instant,
-    open: Option<Open>,
+    open: Option<Unlocked>,
 }
 
 /// The state that exists only while the data volume is unlocked.
-struct Open {
+struct Unlocked {
     machine: Machine,
     store: Store,
     progress: Rc<RefCell<Progress>>,
@@ -141,7 +141,7 @@ struct Open {
     source: (Option<String>, String),
 }
 
-impl Open {
+impl Unlocked {
     /// Returns a message that lists the services which the release in the standby slot would remove.
     fn loss(&self, facts: &Facts) -> Option<String> {
         self.dropped.describe(&self.machine.target()?.version, facts)
@@ -192,7 +192,7 @@ pub struct GetExcused;
 /// A progress event that the running install job sends to its actor.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-struct Happened(Event);
+struct MachineEvent(Event);
 
 impl UpdateActor {
     pub fn new(links: impl Into<Links>, settings: Arc<UpdateSettings>, console: Arc<dyn Console>) -> Self {
@@ -253,13 +253,13 @@ impl UpdateActor {
                 }
                 let source = source_of(&self.links.facts);
                 if std::mem::replace(&mut open.source, source) != open.source {
-                    open.machine.look_by(Duration::ZERO);
+                    open.machine.schedule_check_by(Duration::ZERO);
                 }
                 let is_recovered =
                     |name: &str| services.get(name).is_none_or(|it| it.healthy && is_steady(it));
                 let actions = open.machine.recovered(is_recovered);
                 drop(self.carry_out(actions, context));
-                drop(self.happened(Event::Tick, context));
+                drop(self.apply_event(Event::Tick, context));
             }
             None if node.phase == Phase::Running => self.open(context),
             None => {}
@@ -269,8 +269,8 @@ impl UpdateActor {
     fn open(&mut self, context: &mut Context<Self>) {
         let store = Store::at(&self.settings.volume_root);
         let prepared = store.prepare().map_err(|error| error.to_string());
-        let memory =
-            prepared.and_then(|()| Memory::load(&self.settings.volume_root).map_err(|it| describe(&it)));
+        let memory = prepared
+            .and_then(|()| UpdateRecord::load(&self.settings.volume_root).map_err(|it| describe(&it)));
         let memory = match memory {
             Ok(memory) => memory,
             Err(why) => {
@@ -291,8 +291,8 @@ impl UpdateActor {
         };
         let now = orama_runtime::elapsed(self.started);
         let (mut machine, actions) = Machine::open(memory, running, self.settings.check_every, now);
-        machine.look_by(now + self.first_check);
-        self.open = Some(Open {
+        machine.schedule_check_by(now + self.first_check);
+        self.open = Some(Unlocked {
             machine,
             store,
             progress: Rc::default(),
@@ -306,7 +306,7 @@ impl UpdateActor {
         drop(self.carry_out(actions, context));
     }
 
-    fn happened(&mut self, event: Event, context: &mut Context<Self>) -> Result<(), String> {
+    fn apply_event(&mut self, event: Event, context: &mut Context<Self>) -> Result<(), String> {
         let now = orama_runtime::elapsed(self.started);
         let Some(open) = &mut self.open else { return Err("the volume is closed".into()) };
         let actions = open.machine.step(event, now);
@@ -341,7 +341,7 @@ impl UpdateActor {
         Job { links: self.links.clone(), settings: Arc::clone(&self.settings), track: self.track.clone() }
     }
 
-    fn check(&mut self, look: Look, context: &mut Context<Self>) {
+    fn check(&mut self, look: CheckRequest, context: &mut Context<Self>) {
         let job = self.job();
         let Some(open) = &mut self.open else { return };
         open.machine.follow(&self.links.facts.settings().update.channel(&self.track.channel));
@@ -362,8 +362,8 @@ impl UpdateActor {
             };
             // Storing the state failed, for example on a full volume. No download has started, so the machine
             // is told that the installation failed.
-            if let Err(why) = actor.happened(Event::Checked(found), context) {
-                drop(actor.happened(Event::Sealed(Err(why)), context));
+            if let Err(why) = actor.apply_event(Event::Checked(found), context) {
+                drop(actor.apply_event(Event::Sealed(Err(why)), context));
             }
         })));
     }
@@ -377,7 +377,7 @@ impl UpdateActor {
         open.progress = Rc::default();
         open.fetching_since = orama_runtime::now();
         let (store, progress, actor) = (open.store.clone(), Rc::clone(&open.progress), context.address());
-        let written = move || drop(actor.try_send(Happened(Event::Written)));
+        let written = move || drop(actor.try_send(MachineEvent(Event::Written)));
         let installed = async move {
             let (standby, facts) = (job.install(chosen, &store, &progress, written).await?, job.links.facts);
             blocking(move || Ok((Dropped::find(&*standby, &facts), standby))).await
@@ -388,7 +388,7 @@ impl UpdateActor {
                     (open.ready, open.dropped) = (Some(standby), dropped);
                 }
             });
-            drop(actor.happened(Event::Sealed(outcome), context));
+            drop(actor.apply_event(Event::Sealed(outcome), context));
         })));
     }
 
@@ -403,7 +403,7 @@ impl UpdateActor {
             blocking(move || standby.install().map_err(|error| error.to_string())).await
         };
         context.spawn(armed.into_actor(self).map(|outcome: Result<(), String>, actor, context| {
-            drop(actor.happened(Event::Armed(outcome), context));
+            drop(actor.apply_event(Event::Armed(outcome), context));
         }));
     }
 
@@ -504,7 +504,7 @@ impl Handler<Order> for UpdateActor {
         if let Err(why) = &done {
             // If the command started an apply, tell the machine that it failed. Other phases ignore this
             // event.
-            drop(self.happened(Event::Armed(Err(why.clone())), context));
+            drop(self.apply_event(Event::Armed(Err(why.clone())), context));
         }
         done.map_err(OrderRefused::NotNow)
     }
@@ -522,7 +522,7 @@ impl Handler<TrialPassed> for UpdateActor {
     type Result = ();
 
     fn handle(&mut self, _: TrialPassed, context: &mut Self::Context) {
-        drop(self.happened(Event::Good, context));
+        drop(self.apply_event(Event::Good, context));
     }
 }
 
@@ -542,11 +542,11 @@ impl Handler<GetExcused> for UpdateActor {
     }
 }
 
-impl Handler<Happened> for UpdateActor {
+impl Handler<MachineEvent> for UpdateActor {
     type Result = ();
 
-    fn handle(&mut self, Happened(event): Happened, context: &mut Self::Context) {
-        drop(self.happened(event, context));
+    fn handle(&mut self, MachineEvent(event): MachineEvent, context: &mut Self::Context) {
+        drop(self.apply_event(event, context));
     }
 }
 

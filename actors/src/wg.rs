@@ -246,12 +246,12 @@ fn answer(mesh: &dyn Mesh, door: Option<&Door>, line: &[u8]) -> MeshResponse {
             return MeshResponse::Error { error: "the owner of this cluster did not admit this peer".into() };
         }
     }
-    control::answer(&mut Asked(mesh), line)
+    control::answer(&mut MeshControl(mesh), line)
 }
 
-struct Asked<'a>(&'a dyn Mesh);
+struct MeshControl<'a>(&'a dyn Mesh);
 
-impl control::Tunnel for Asked<'_> {
+impl control::Tunnel for MeshControl<'_> {
     fn set_peer(&mut self, peer: &PeerConfig) -> Result<(), String> {
         self.0.set_peer(peer).map_err(|error| error.to_string())
     }

@@ -20,7 +20,7 @@ use super::check::Checked;
 use super::genesis_check::{self, Accepted, Expected, GenesisProblem};
 use super::machine::{Event, Phase};
 use super::preflight::{OtherClock, Unfit};
-use super::{Agreed, EnrollActor};
+use super::{AcceptedConfig, EnrollActor};
 use crate::supervise::lock;
 use crate::unlock::Keeper;
 
@@ -160,19 +160,24 @@ impl EnrollActor {
             wg_public_key: own.public().to_string(),
             agent_token_sealed: sealed_to_text(&sealed),
         };
-        self.agreed = Some(Agreed { handshake: asked.handshake, ..agreed(accepted, own, agent_token)? });
+        self.agreed =
+            Some(AcceptedConfig { handshake: asked.handshake, ..agreed(accepted, own, agent_token)? });
         Ok(answer)
     }
 }
 
-fn agreed(accepted: Accepted, own: PrivateKey, agent_token: AgentToken) -> Result<Agreed, GenesisRefused> {
+fn agreed(
+    accepted: Accepted,
+    own: PrivateKey,
+    agent_token: AgentToken,
+) -> Result<AcceptedConfig, GenesisRefused> {
     // The genesis node generates the cluster secret itself. It has 256 random bits, like a volume key.
     let secret = SecretKey::generate().map_err(GenesisRefused::Random)?.expose();
     let digits = base16ct::lower::encode_string(&*secret);
     let Accepted { node_id, address, listen_port, operator, owner, .. } = accepted;
     let (private_key, listen_port) = (Some(own), Some(listen_port));
     let wireguard = WgConfig { private_key, addresses: vec![address], listen_port, peers: vec![operator] };
-    Ok(Agreed {
+    Ok(AcceptedConfig {
         // The cluster's ID is not known yet. It arrives with the first peer list.
         node: Checked { node_id, address, wireguard, keeper: Keeper::Wallet(owner), cluster: None },
         cluster_secret: Redacted::new(digits),

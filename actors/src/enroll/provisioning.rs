@@ -13,8 +13,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::check::Checked;
 use super::machine::Event;
 use super::preflight::Handshake;
-use super::recovery::Answerer;
-use super::{Agreed, EnrollActor, Links, recovery};
+use super::recovery::RecoveryKeySender;
+use super::{AcceptedConfig, EnrollActor, Links, recovery};
 use crate::describe;
 use crate::lifecycle::BootEvent;
 use crate::lifecycle::machine as boot;
@@ -50,7 +50,7 @@ impl EnrollActor {
         let (seal, hand_out) = self.recovery(&mut agreed).unzip();
         let hand_out = async move {
             if let Some((answerer, keys)) = hand_out {
-                Answerer::hand_out(answerer, keys).await;
+                RecoveryKeySender::hand_out(answerer, keys).await;
             }
         };
         let (links, genesis) = (self.links.clone(), self.progress.clone());
@@ -83,11 +83,12 @@ impl EnrollActor {
     }
 
     /// Sets up the export of the recovery key, if one was requested. The `RecoverySeal` tells provisioning
-    /// whom to seal the key to. The `Answerer` sends the gateway the sealed key that arrives on the receiver.
+    /// whom to seal the key to. The `RecoveryKeySender` sends the gateway the sealed key that arrives on
+    /// the receiver.
     fn recovery(
         &mut self,
-        agreed: &mut Agreed,
-    ) -> Option<(RecoverySeal, (Answerer, mpsc::Receiver<Recovered>))> {
+        agreed: &mut AcceptedConfig,
+    ) -> Option<(RecoverySeal, (RecoveryKeySender, mpsc::Receiver<Recovered>))> {
         let (wish, own) = (agreed.recovery.take()?, agreed.node.wireguard.private_key.as_ref()?);
         // Provisioning seals exactly one key.
         let (give, keys) = mpsc::channel(1);
@@ -95,7 +96,7 @@ impl EnrollActor {
         self.recovery_kept = Some(kept);
         let seal = RecoverySeal { owner: wish.owner, give };
         let answer = recovery::answer(agreed);
-        Some((seal, (Answerer::new(wish, own, answer, self.outgoing.clone(), waits), keys)))
+        Some((seal, (RecoveryKeySender::new(wish, own, answer, self.outgoing.clone(), waits), keys)))
     }
 
     /// Continues from the node's boot phase when the actor is restarted after a panic.
@@ -129,13 +130,13 @@ fn copy(key: &PrivateKey) -> PrivateKey {
 
 async fn run(
     links: &Links,
-    agreed: Agreed,
+    agreed: AcceptedConfig,
     recovery: Option<RecoverySeal>,
     gateway_url: String,
     peer_wait: Option<Duration>,
     progress: mpsc::Sender<String>,
 ) -> Result<(), String> {
-    let Agreed { node, agent_token, cluster_secret, first, successions, handshake, .. } = agreed;
+    let AcceptedConfig { node, agent_token, cluster_secret, first, successions, handshake, .. } = agreed;
     let Checked { node_id, address, mut wireguard, keeper, cluster } = node;
     let begin = boot::Event::BeginProvisioning { node_id: node_id.clone() };
     match links.boot.ask(BootEvent(begin)).await {

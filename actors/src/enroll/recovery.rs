@@ -17,7 +17,7 @@ use orama_wallet::{Address, PublicKey, RecoverError, Signature, SignatureError, 
 use tokio::sync::{mpsc, oneshot};
 use zeroize::Zeroizing;
 
-use super::Agreed;
+use super::AcceptedConfig;
 use super::check::Checked;
 use super::genesis_check::{clock, is_valid};
 use crate::admission::following;
@@ -60,7 +60,7 @@ pub enum RecoveryProblem {
 }
 
 /// A validated request for a recovery key.
-pub(super) struct Wish {
+pub(super) struct ValidRecoveryRequest {
     /// The key to seal the volume key to: the sealing key that the statement names, or else its first
     /// signer's.
     pub owner: PublicKey,
@@ -90,7 +90,7 @@ pub(super) fn wish(
     request: Option<&RecoveryRequest>,
     expected: &Expected,
     checked: &mut Checked,
-) -> Result<Option<Wish>, RecoveryProblem> {
+) -> Result<Option<ValidRecoveryRequest>, RecoveryProblem> {
     match admission.and_then(|admission| admission.signature.parse::<InviteSignature>().ok()) {
         Some(chain) => grant(chain.invite().operator, chain.invite().seal_to, expected, checked).map(Some),
         None => request.map(|request| judge(request, expected, checked)).transpose(),
@@ -103,7 +103,7 @@ pub(super) fn judge(
     request: &RecoveryRequest,
     expected: &Expected,
     checked: &mut Checked,
-) -> Result<Wish, RecoveryProblem> {
+) -> Result<ValidRecoveryRequest, RecoveryProblem> {
     let owner = following(expected.owner.ok_or(RecoveryProblem::NoOwner)?, expected.successions.as_deref());
     let first = request.signature.split(orama_wallet::owner::SEPARATOR).next().unwrap_or_default();
     let signature: Signature = first.parse().map_err(RecoveryProblem::Signature)?;
@@ -128,7 +128,7 @@ fn grant(
     owner: PublicKey,
     expected: &Expected,
     checked: &mut Checked,
-) -> Result<Wish, RecoveryProblem> {
+) -> Result<ValidRecoveryRequest, RecoveryProblem> {
     let operator = WireguardPublic::from_bytes(*operator.as_bytes());
     let known = checked.wireguard.peers.iter().any(|peer| peer.public_key == operator);
     let key = checked.wireguard.private_key.as_ref().filter(|key| !known && operator != key.public());
@@ -146,7 +146,7 @@ fn grant(
     if let Keeper::Wallet(keeper) = &mut checked.keeper {
         *keeper = owner;
     }
-    Ok(Wish { owner, operator, operator_address, shared })
+    Ok(ValidRecoveryRequest { owner, operator, operator_address, shared })
 }
 
 /// Returns the mesh address for the operator's machine: the last one, which gateways never give to a node.
@@ -166,18 +166,18 @@ fn free_address(checked: &Checked, overlay: Ipv4Net) -> Result<Ipv4Addr, Recover
 
 /// Sends the sealed volume key to the operator through the gateway, with the details needed to reach the
 /// node.
-pub(super) struct Answerer {
-    wish: Wish,
+pub(super) struct RecoveryKeySender {
+    wish: ValidRecoveryRequest,
     node: WireguardPublic,
     answer: RecoveryAnswer,
     outgoing: Option<mpsc::Sender<NodeMessage>>,
     kept: oneshot::Receiver<()>,
 }
 
-impl Answerer {
+impl RecoveryKeySender {
     /// `kept` fires when the gateway confirms that it has stored the reply.
     pub fn new(
-        wish: Wish,
+        wish: ValidRecoveryRequest,
         own: &PrivateKey,
         answer: RecoveryAnswer,
         outgoing: Option<mpsc::Sender<NodeMessage>>,
@@ -213,7 +213,7 @@ impl Answerer {
 
 /// Builds the recovery reply. The volume UUID, sealed key and operator's address are filled in when it is
 /// sent.
-pub(super) fn answer(agreed: &Agreed) -> RecoveryAnswer {
+pub(super) fn answer(agreed: &AcceptedConfig) -> RecoveryAnswer {
     RecoveryAnswer {
         node_id: agreed.node.node_id.clone(),
         volume: String::new(),

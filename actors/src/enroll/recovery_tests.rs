@@ -152,7 +152,7 @@ async fn handed_out(connected: bool, kept: Option<bool>) -> (Result<(), String>,
         agent_token: Redacted::new("token".into()),
     };
     let outgoing = connected.then_some(outgoing);
-    let answerer = Answerer::new(wish, &own, answer, outgoing, waits);
+    let answerer = RecoveryKeySender::new(wish, &own, answer, outgoing, waits);
     let (keys, given) = mpsc::channel(1);
     let (taken, result) = oneshot::channel();
     keys.send(Recovered { sealed_key: "abc".into(), volume: [0x11; 16], taken }).await.ok().unwrap();

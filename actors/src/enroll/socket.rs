@@ -30,7 +30,7 @@ const GOODBYE_LIMIT: Duration = Duration::from_secs(5);
 const MESSAGES_MAX: u32 = 10_000;
 
 /// An event that the socket reports to the enroll actor.
-pub enum Heard {
+pub enum SocketEvent {
     /// The socket is open. The value is the gateway's time from its `Date` header, if it sent one.
     Connected(Option<SystemTime>),
     Message(Box<GatewayMessage>),
@@ -52,11 +52,11 @@ pub fn credential(key: &PrivateKey) -> Zeroizing<String> {
 }
 
 /// Runs one WebSocket until it ends, and returns the reason. The caller hangs up by closing `outgoing`.
-pub async fn converse(
+pub async fn run_socket(
     client: &awc::Client,
     (gateway_url, credential): (&str, &str),
     outgoing: &mut mpsc::Receiver<NodeMessage>,
-    mut heard: impl FnMut(Heard),
+    mut heard: impl FnMut(SocketEvent),
 ) -> String {
     let url = format!("{}{ENROLL_SOCKET_PATH}", gateway_url.trim_end_matches('/'));
     let connect = client.ws(&url).bearer_auth(credential).max_frame_size(ENROLL_FRAME_LIMIT_BYTES).connect();
@@ -65,7 +65,7 @@ pub async fn converse(
         Err(error) => return format!("gateway {gateway_url}: {}", describe(&error)),
     };
     let date = response.headers().get(DATE).and_then(|date| date.to_str().ok()?.parse::<HttpDate>().ok());
-    heard(Heard::Connected(date.map(SystemTime::from)));
+    heard(SocketEvent::Connected(date.map(SystemTime::from)));
     let mut ping = interval(PING_EVERY);
     ping.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_heard = Instant::now();
@@ -81,7 +81,7 @@ pub async fn converse(
                     Some(Err(error)) => return format!("the connection failed: {}", describe(&error)),
                     Some(Ok(Frame::Text(text))) => match parse(&text) {
                         Ok(message) => {
-                            heard(Heard::Message(Box::new(message)));
+                            heard(SocketEvent::Message(Box::new(message)));
                             continue;
                         }
                         Err(why) => return why,

@@ -11,17 +11,17 @@ use orama_protocol::agent::{UnlockStatus, WireguardStatus};
 use crate::supervise::Link;
 use crate::wg::{GetWireguard, WgActor};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// Waits until a guardian that gave no valid share has made a handshake since `asked`, and returns its
 /// address. If none does, this never returns.
-pub(super) async fn somebody(wg: &Link<WgActor>, unlock: &UnlockStatus, asked: Instant) -> Ipv4Addr {
+pub(super) async fn wait_for_guardian(wg: &Link<WgActor>, unlock: &UnlockStatus, asked: Instant) -> Ipv4Addr {
     let missing = missing(unlock);
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_EVERY).await;
         // A failed read is simply repeated. The caller's pause ends on its own timer regardless.
         if let Ok(Ok(status)) = wg.ask(GetWireguard).await
-            && let Some(address) = heard_since(&status, &missing, orama_runtime::elapsed(asked))
+            && let Some(address) = first_handshake_since(&status, &missing, orama_runtime::elapsed(asked))
         {
             return address;
         }
@@ -35,7 +35,7 @@ fn missing(unlock: &UnlockStatus) -> BTreeSet<Ipv4Addr> {
 
 /// Returns the first `missing` address whose last handshake is between one second and `elapsed` old. Ages are
 /// compared in whole seconds, as the status reports them.
-fn heard_since(
+fn first_handshake_since(
     status: &WireguardStatus,
     missing: &BTreeSet<Ipv4Addr>,
     elapsed: Duration,
@@ -71,8 +71,9 @@ mod tests {
     #[test]
     fn only_a_new_handshake_of_somebody_who_is_missing_counts() {
         let missing = BTreeSet::from([Ipv4Addr::new(10, 0, 0, 4)]);
-        let after =
-            |peers: &[_], seconds| heard_since(&status(peers), &missing, Duration::from_secs(seconds));
+        let after = |peers: &[_], seconds| {
+            first_handshake_since(&status(peers), &missing, Duration::from_secs(seconds))
+        };
         assert_eq!(after(&[("10.0.0.4/32", Some(1))], 3), Some(Ipv4Addr::new(10, 0, 0, 4)));
         for (age, elapsed) in [(0, 3), (4, 3), (100, 3), (1, 0)] {
             assert_eq!(after(&[("10.0.0.4/32", Some(age))], elapsed), None, "{age} s old after {elapsed} s");

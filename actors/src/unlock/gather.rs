@@ -56,7 +56,7 @@ impl Gathering {
                 // panic.
                 Err(error) => format!("wireguard key of the header: {error}"),
             };
-            self.tell(boot::Event::Waiting { why });
+            self.notify_boot(boot::Event::Waiting { why });
             tokio::time::sleep(Duration::from_secs(16)).await;
         };
         let client = GuardianClient::for_node(&private_key, self.guardian_port)
@@ -87,7 +87,7 @@ impl Gathering {
                         let waiting = collector.status(machine.attempts, None);
                         tokio::select! {
                             () = tokio::time::sleep(until_release(pause, &collector)) => {}
-                            back = comeback::somebody(&self.links.wg, &waiting, asked) => {
+                            back = comeback::wait_for_guardian(&self.links.wg, &waiting, asked) => {
                                 tracing::info!("{back} is reachable again: asking its guardian");
                             }
                         }
@@ -95,7 +95,7 @@ impl Gathering {
                     }
                     Action::Done => {
                         let status = collector.status(machine.attempts, None);
-                        let heard_out = hear_out(self.facts().clone(), fresh, status, late);
+                        let heard_out = collect_late_responses(self.facts().clone(), fresh, status, late);
                         orama_runtime::spawn("late-guardians", heard_out);
                         return;
                     }
@@ -119,7 +119,7 @@ impl Gathering {
         attempts: u32,
     ) -> (Event, Asks) {
         let set = collector.set().clone();
-        self.tell(boot::Event::Gathering { needed: set.k(), holders: set.n() });
+        self.notify_boot(boot::Event::Gathering { needed: set.k(), holders: set.n() });
         let late = round(client, name, collector, |collector| {
             self.facts().publish_unlock(PUBLISHER, collector.status(attempts, None));
         })
@@ -167,10 +167,10 @@ impl Gathering {
             Event::CannotOpen { .. } => "the volume does not open".to_owned(),
             Event::RoundOver { .. } | Event::Opened | Event::PauseOver => collector.describe(),
         };
-        self.tell(boot::Event::Waiting { why: format!("{what}, next try in {seconds} s") });
+        self.notify_boot(boot::Event::Waiting { why: format!("{what}, next try in {seconds} s") });
     }
 
-    fn tell(&self, event: boot::Event) {
+    fn notify_boot(&self, event: boot::Event) {
         // Losing this event is harmless: a restarted boot actor sends `Unlock` again and gets the next one.
         let _ = self.links.boot.tell(BootEvent(event));
     }
@@ -229,7 +229,12 @@ async fn round(
 /// Collects the responses that arrive after the unlock, so that the status also names a guardian that is down
 /// or returns a wrong share. Each share is checked alone and wiped at once, so the key can never be
 /// reconstructed from memory again.
-async fn hear_out(facts: Facts, fresh: impl Fn() -> Collector, mut status: UnlockStatus, mut late: Asks) {
+async fn collect_late_responses(
+    facts: Facts,
+    fresh: impl Fn() -> Collector,
+    mut status: UnlockStatus,
+    mut late: Asks,
+) {
     while let Some((index, answer)) = late.next().await {
         let mut one = fresh();
         if one.answer(index, answer).is_err() {

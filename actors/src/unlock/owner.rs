@@ -20,7 +20,7 @@ use crate::lifecycle::BootEvent;
 use crate::lifecycle::machine::Event;
 
 /// A key that the owner supplied, and the generation of the shares that did not suffice.
-pub(super) struct Kept {
+pub(super) struct RecoveredKey {
     pub key: VolumeKey,
     pub generation: u64,
 }
@@ -194,7 +194,7 @@ impl UnlockActor {
                 let Some(opened) = wait.opened.take() else { return Ok(()) };
                 if let Some(shares) = wait.state.custody.shares() {
                     self.console.line("the owner opens the volume with the recovery key");
-                    self.recovered = Some(Kept { key, generation: shares.generation() });
+                    self.recovered = Some(RecoveredKey { key, generation: shares.generation() });
                 }
                 self.console.line("volume open");
                 let _ = opened.send(());
@@ -219,7 +219,7 @@ impl UnlockActor {
             return Box::pin(fut::ready(answer));
         }
         let volume = Arc::clone(&self.volume);
-        Box::pin(orama_runtime::blocking(move || why_not(&*volume, kind)).into_actor(self).map(
+        Box::pin(orama_runtime::blocking(move || why_not_waiting(&*volume, kind)).into_actor(self).map(
             |why, _, _| {
                 let why = why.unwrap_or_else(|_| "the node does not wait for its owner".into());
                 Err(OwnerRejection::NotWaiting(why))
@@ -228,7 +228,7 @@ impl UnlockActor {
     }
 }
 
-fn why_not(volume: &dyn DataVolume, kind: UnlockKind) -> String {
+fn why_not_waiting(volume: &dyn DataVolume, kind: UnlockKind) -> String {
     match volume.probe() {
         Ok(Probe::Enrolled { state, .. }) => match state.custody.shares() {
             _ if kind == UnlockKind::Recovery => "not needed now: the volume is open, or about to be".into(),

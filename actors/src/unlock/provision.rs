@@ -140,7 +140,7 @@ pub(super) async fn provision(
     setup: NodeSetup,
     progress: mpsc::Sender<String>,
 ) -> Result<(AgentToken, Limits), ProvisionError> {
-    let mut work = Work { volume, console, owner, progress, stored: None };
+    let mut work = Provisioning { volume, console, owner, progress, stored: None };
     let guardians = setup.keeper.guardians().to_vec();
     let result = work.run(&client, setup).await;
     if result.is_err() {
@@ -161,7 +161,7 @@ pub(super) async fn provision(
 impl NodeSetup {
     /// Records these peers as guardians without giving them a share, so that a later reshare can.
     pub(crate) fn expect_guardians(&mut self, absent: &[Guardian]) {
-        self.peers = named(std::mem::take(&mut self.peers), absent, false);
+        self.peers = with_node_ids(std::mem::take(&mut self.peers), absent, false);
     }
 }
 
@@ -173,31 +173,31 @@ impl Keeper {
         }
     }
 
-    fn plan(&self) -> Result<Plan, ProvisionError> {
+    fn plan(&self) -> Result<CustodyPlan, ProvisionError> {
         match self {
             Self::Guardians(guardians) => Threshold::for_guardians(guardians.len())
-                .map(Plan::Share)
+                .map(CustodyPlan::Share)
                 .map_err(|error| ProvisionError::Guardians(guardians.len(), error)),
-            Self::Wallet(owner) => Ok(Plan::Seal(*owner)),
+            Self::Wallet(owner) => Ok(CustodyPlan::Seal(*owner)),
         }
     }
 }
 
 /// What is done with the new key.
-enum Plan {
+enum CustodyPlan {
     Share(Threshold),
     Seal(PublicKey),
 }
 
 /// Who keeps the key now, in the form that the header will record.
-struct Kept {
+struct KeyCustody {
     custody: Custody,
     sealed_key: Option<String>,
     /// The line to print on the console after the commit.
-    said: String,
+    summary: String,
 }
 
-struct Work<'a> {
+struct Provisioning<'a> {
     volume: &'a Arc<dyn DataVolume>,
     console: &'a dyn Console,
     /// The wallet that the image names.
@@ -207,7 +207,7 @@ struct Work<'a> {
     stored: Option<String>,
 }
 
-impl Work<'_> {
+impl Provisioning<'_> {
     async fn run(
         &mut self,
         client: &GuardianClient,
@@ -235,8 +235,8 @@ impl Work<'_> {
             .await?;
 
         let owner = match plan {
-            Plan::Seal(owner) => Some(owner),
-            Plan::Share(_) => recovery.as_ref().map(|recovery| recovery.owner),
+            CustodyPlan::Seal(owner) => Some(owner),
+            CustodyPlan::Share(_) => recovery.as_ref().map(|recovery| recovery.owner),
         };
         let state_key = owner.map(|owner| seal_key(&owner, &orama_volume::state_key(&key)));
         let state_key = state_key.transpose().map_err(ProvisionError::Seal)?;
@@ -246,8 +246,8 @@ impl Work<'_> {
         });
         let sealed = sealed.transpose()?;
         let kept = match plan {
-            Plan::Share(threshold) => self.share(client, threshold, volume_uuid, &setup, key).await?,
-            Plan::Seal(owner) => self.seal(&owner, key).await?,
+            CustodyPlan::Share(threshold) => self.share(client, threshold, volume_uuid, &setup, key).await?,
+            CustodyPlan::Seal(owner) => self.seal(&owner, key).await?,
         };
 
         if let Some((give, sealed_key)) = sealed {
@@ -255,14 +255,14 @@ impl Work<'_> {
             hand_out(give, sealed_key, volume_uuid).await?;
         }
         self.begin("writing the record of enrollment");
-        let said = kept.said.clone();
+        let summary = kept.summary.clone();
         let (state, token) = record(setup, volume_uuid, kept, state_key)?;
         // From here on the shares must not be deleted, since a write that fails may still have reached the
         // disk.
         self.stored = None;
         let limits = Limits::of(&state);
         self.blocking((state, mac_key), |volume, (state, mac_key)| commit(volume, state, mac_key)).await?;
-        self.console.line(&said);
+        self.console.line(&summary);
         Ok((token, limits))
     }
 
@@ -274,7 +274,7 @@ impl Work<'_> {
         volume_uuid: [u8; 16],
         setup: &NodeSetup,
         key: VolumeKey,
-    ) -> Result<Kept, ProvisionError> {
+    ) -> Result<KeyCustody, ProvisionError> {
         self.begin("splitting the key");
         let split_for = SplitFor {
             volume: volume_uuid,
@@ -295,12 +295,12 @@ impl Work<'_> {
             Ok(())
         })
         .await?;
-        let said = format!("key split {k} of {n}, generation {FIRST_GENERATION}, stored on {n} guardians");
-        Ok(Kept { custody: Custody::shared(set), sealed_key: None, said })
+        let summary = format!("key split {k} of {n}, generation {FIRST_GENERATION}, stored on {n} guardians");
+        Ok(KeyCustody { custody: Custody::shared(set), sealed_key: None, summary })
     }
 
     /// Seals the key to the owner's wallet, and stores a copy inside the volume for the first split.
-    async fn seal(&self, owner: &PublicKey, key: VolumeKey) -> Result<Kept, ProvisionError> {
+    async fn seal(&self, owner: &PublicKey, key: VolumeKey) -> Result<KeyCustody, ProvisionError> {
         self.begin("sealing the key to the owner's wallet");
         let sealed = seal_key(owner, key.expose()).map_err(ProvisionError::Seal)?;
         self.blocking(key, |volume, key| {
@@ -309,8 +309,8 @@ impl Work<'_> {
         .await?;
         let is_wallet = self.owner.is_none_or(|wallet| wallet == owner.address());
         let kind = if is_wallet { "wallet" } else { "sealing key" };
-        let said = format!("key sealed to the owner's {kind} {}", owner.address());
-        Ok(Kept { custody: Custody::wallet(), sealed_key: Some(sealed), said })
+        let summary = format!("key sealed to the owner's {kind} {}", owner.address());
+        Ok(KeyCustody { custody: Custody::wallet(), sealed_key: Some(sealed), summary })
     }
 
     fn begin(&self, step: &str) {
@@ -382,7 +382,7 @@ fn commit(volume: &dyn DataVolume, state: &EarlyState, mac_key: &MacKey) -> Resu
 fn record(
     setup: NodeSetup,
     volume_uuid: [u8; 16],
-    kept: Kept,
+    kept: KeyCustody,
     state_key: Option<String>,
 ) -> Result<(EarlyState, AgentToken), ProvisionError> {
     let private_key = PrivateKeyText::new(setup.private_key.to_base64()).map_err(ProvisionError::Record)?;
@@ -393,7 +393,7 @@ fn record(
             private_key,
             address: setup.address.to_string(),
             listen_port: setup.listen_port,
-            peers: named(setup.peers, setup.keeper.guardians(), setup.cluster.is_some()),
+            peers: with_node_ids(setup.peers, setup.keeper.guardians(), setup.cluster.is_some()),
         },
         gateway_url: setup.gateway_url,
         agent_token_sha256: setup.agent_token.sha256(),
@@ -415,7 +415,7 @@ fn record(
 /// Gives node ids to the peers that have a single address. A peer with a guardian's address is that guardian.
 /// In a cluster with admission by the owner, every peer with an endpoint is also a node. Membership lists can
 /// change only the peers that have a node id.
-fn named(mut peers: Vec<PeerState>, guardians: &[Guardian], admitted: bool) -> Vec<PeerState> {
+fn with_node_ids(mut peers: Vec<PeerState>, guardians: &[Guardian], admitted: bool) -> Vec<PeerState> {
     for peer in &mut peers {
         let [address] = peer.allowed_ips.as_slice() else { continue };
         if admitted && peer.endpoint.is_some() {

@@ -532,7 +532,7 @@ async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
     node.order(UpdateOrder::Apply).await;
     assert!(node.link.ask(GetSickBefore).await.unwrap().is_empty(), "the release does not run yet");
 
-    let memory = Memory::load(node.volume.path()).unwrap();
+    let memory = UpdateRecord::load(node.volume.path()).unwrap();
     let node = Node::start(next, vec![], &root(b"another line"), None);
     memory.store(node.volume.path()).unwrap();
     node.wait(|status| status.why.is_none()).await;

@@ -8,9 +8,9 @@ use futures_util::future::join_all;
 use orama_release::Hash;
 
 use super::install::Job;
-use super::machine::{Found, Look};
-use super::memory::Memory;
-use super::select::{self, Chosen, Here, choose};
+use super::machine::{CheckRequest, Found};
+use super::memory::UpdateRecord;
+use super::select::{self, Chosen, ThisNode, choose};
 use super::signers;
 use super::source::{self, Offer, Source};
 use super::store::Store;
@@ -41,15 +41,15 @@ impl From<String> for CheckFailed {
 
 struct Search<'a> {
     client: &'a awc::Client,
-    here: &'a Here<'a>,
-    memory: &'a Memory,
-    look: &'a Look,
+    here: &'a ThisNode<'a>,
+    memory: &'a UpdateRecord,
+    look: &'a CheckRequest,
     /// The problems that were already logged. Earlier releases in the chain often repeat them.
     logged: BTreeSet<String>,
 }
 
 impl Job {
-    pub async fn check(&self, memory: &Memory, look: &Look) -> Result<Checked, CheckFailed> {
+    pub async fn check(&self, memory: &UpdateRecord, look: &CheckRequest) -> Result<Checked, CheckFailed> {
         let (settings, live) = (&self.settings, self.links.facts.settings());
         let trust = settings.trust.as_ref().ok_or_else(|| super::NO_SIGNER.to_owned())?;
         let owner = self.track.owner.map(|wallet| self.links.facts.owner(wallet)).map(|owner| {
@@ -64,7 +64,7 @@ impl Job {
             return Err(why.to_owned().into());
         }
         let channel = live.update.channel(&self.track.channel);
-        let here = Here {
+        let here = ThisNode {
             arch: &settings.arch,
             channel: &channel,
             flavour: self.track.flavour.as_deref(),
@@ -146,8 +146,8 @@ impl Job {
 fn verdict(
     url: &str,
     answer: &Result<Option<Offer>, String>,
-    here: &Here<'_>,
-    look: &Look,
+    here: &ThisNode<'_>,
+    look: &CheckRequest,
 ) -> Result<(), String> {
     match answer {
         Err(why) => Err(why.clone()),
@@ -174,8 +174,9 @@ impl Search<'_> {
         let stands = self.ends_chain(&first);
         let limit = if stands { STEPS_LIMIT_BY_CHANCE } else { STEPS_LIMIT };
         for _ in 0..STEPS_MAX {
-            let leads_on = |(_, offer): &(_, Offer)| select::leads_on(self.here, self.memory, offer);
-            let (on, others) = offers.into_iter().partition::<Vec<_>, _>(leads_on);
+            let needs_predecessor =
+                |(_, offer): &(_, Offer)| select::needs_predecessor(self.here, self.memory, offer);
+            let (on, others) = offers.into_iter().partition::<Vec<_>, _>(needs_predecessor);
             // An offer that is not followed further may be the intermediate release that the newest needs.
             let checked = self.judge(&others);
             if is_installable(&checked.0) {

@@ -37,7 +37,7 @@ pub struct Job {
 
 /// One way to get a release.
 #[derive(Clone, Copy)]
-enum Way<'a> {
+enum FetchMethod<'a> {
     Pieces(&'a RecipeFile),
     Chunks,
 }
@@ -114,13 +114,17 @@ impl Job {
         let download = Download { client: &client, swarm, chosen: &chosen, store, progress };
         let from_running = chosen.manifest.recipe_for(&running);
         let from_nothing = full_recipe(&chosen.manifest).filter(|other| *other != from_running);
-        let mut ways: Vec<_> = [from_running].into_iter().chain(from_nothing).map(Way::Pieces).collect();
-        ways.insert(if download.can_follow(from_running).await { ways.len() } else { 0 }, Way::Chunks);
+        let mut ways: Vec<_> =
+            [from_running].into_iter().chain(from_nothing).map(FetchMethod::Pieces).collect();
+        ways.insert(
+            if download.can_follow(from_running).await { ways.len() } else { 0 },
+            FetchMethod::Chunks,
+        );
         let mut problems = vec![];
         for way in ways {
             let standby = match way {
-                Way::Pieces(file) => self.write(&download, file).await,
-                Way::Chunks => self.copy(&download).await,
+                FetchMethod::Pieces(file) => self.write(&download, file).await,
+                FetchMethod::Chunks => self.copy(&download).await,
             };
             match standby {
                 Ok(mut standby) => {

@@ -1,12 +1,12 @@
 //! The update state machine. It reads no clock and opens no file. What must survive a reboot is in
-//! [`Memory`], which the actor stores on each [`Action::Remember`].
+//! [`UpdateRecord`], which the actor stores on each [`Action::Remember`].
 
 use std::time::Duration;
 
 use orama_protocol::update::{FailedBoot, Release, RolledBack, ServerStatus, UpdateOrder, UpdateState};
 use orama_release::DEFAULT_CHANNEL;
 
-use super::memory::{Installed, Memory};
+use super::memory::{Installed, UpdateRecord};
 
 mod rollback;
 
@@ -18,9 +18,9 @@ pub const FIRST_PAUSE: Duration = Duration::from_secs(60);
 /// The interval between checks while a service is unhealthy, since a newer release may fix it.
 const UNHEALTHY_EVERY: Duration = Duration::from_secs(300);
 /// How long the update server must fail before its outage is reported as lasting.
-const LASTING: Duration = Duration::from_secs(1800);
-/// How many failed releases are remembered. An older one is either below [`Memory::floor`] by then, or may be
-/// tried again.
+const LASTING_OUTAGE: Duration = Duration::from_secs(1800);
+/// How many failed releases are remembered. An older one is either below [`UpdateRecord::floor`] by then,
+/// or may be tried again.
 const GIVEN_UP_MAX: usize = 8;
 
 /// ```text
@@ -94,10 +94,10 @@ pub struct Found {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Store [`Memory`] on disk before any later action is carried out.
+    /// Store [`UpdateRecord`] on disk before any later action is carried out.
     Remember,
     /// Ask the peers and the update server for releases, then send [`Event::Checked`].
-    Check(Look),
+    Check(CheckRequest),
     /// Download the release into the standby slot, and send [`Event::Written`] and [`Event::Sealed`].
     Install(Candidate),
     /// Create the boot entry for the ready release, then send [`Event::Armed`].
@@ -112,7 +112,7 @@ pub enum Action {
 
 /// The parameters of one check for releases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Look {
+pub struct CheckRequest {
     /// Accept only this version. `None` asks for the newest release.
     pub version: Option<String>,
     /// Whether a command requested the check. A requested check ignores the minimum age of releases.
@@ -138,12 +138,12 @@ pub enum Denied {
 }
 
 pub struct Machine {
-    pub memory: Memory,
+    pub memory: UpdateRecord,
     phase: Phase,
     /// Whether `target` is completely written to the standby slot and verified.
     sealed: bool,
     /// The parameters of the current check, or of the last one.
-    look: Look,
+    look: CheckRequest,
     boot_id: String,
     every: Duration,
     due: Duration,
@@ -161,12 +161,17 @@ pub struct Machine {
 impl Machine {
     /// Creates the machine after the volume is unlocked, and works out how the last update or rollback ended.
     /// `every` is the interval between checks for releases.
-    pub fn open(memory: Memory, running: Running, every: Duration, now: Duration) -> (Self, Vec<Action>) {
+    pub fn open(
+        memory: UpdateRecord,
+        running: Running,
+        every: Duration,
+        now: Duration,
+    ) -> (Self, Vec<Action>) {
         let mut machine = Self {
             memory,
             phase: Phase::Idle,
             sealed: false,
-            look: Look::default(),
+            look: CheckRequest::default(),
             boot_id: running.boot_id.clone(),
             every,
             due: now + FIRST_PAUSE,
@@ -185,14 +190,14 @@ impl Machine {
     }
 
     /// Schedules the next check for `latest`, unless one is due earlier.
-    pub fn look_by(&mut self, latest: Duration) {
+    pub fn schedule_check_by(&mut self, latest: Duration) {
         self.due = self.due.min(latest);
     }
 
     /// Brings the next check forward, unless failures have postponed it.
     pub fn hurry(&mut self) {
         if let Some(checked) = self.checked.filter(|_| self.failures == 0) {
-            self.look_by(checked + UNHEALTHY_EVERY);
+            self.schedule_check_by(checked + UNHEALTHY_EVERY);
         }
     }
 
@@ -213,7 +218,7 @@ impl Machine {
             self.phase = Phase::Trial;
             let told =
                 Action::Tell(format!("release {} runs for the first time and is on trial", release.version));
-            return if running.on_trial { vec![told] } else { self.good() };
+            return if running.on_trial { vec![told] } else { self.confirm_release() };
         }
         if installed.boot_id == running.boot_id {
             // The node has not rebooted: only this actor restarted while the release was being applied. If no
@@ -246,7 +251,7 @@ impl Machine {
     pub fn step(&mut self, event: Event, now: Duration) -> Vec<Action> {
         match (event, self.phase) {
             (Event::Tick, Phase::Idle | Phase::Ready) if now >= self.due && !self.memory.paused => {
-                self.check(Look::default())
+                self.check(CheckRequest::default())
             }
             (Event::Checked(found), Phase::Checking) => self.checked(found, now),
             (Event::Written, Phase::Fetching) => {
@@ -271,10 +276,10 @@ impl Machine {
                 self.failed(why, now);
                 vec![Action::Remember, Action::Tell(text)]
             }
-            (Event::Good, Phase::Trial) => self.good(),
+            (Event::Good, Phase::Trial) => self.confirm_release(),
             // The trial passed during a rollback. Record that, since the rollback may still be refused.
             (Event::Good, Phase::RollingBack) => {
-                let actions = self.good();
+                let actions = self.confirm_release();
                 self.phase = Phase::RollingBack;
                 actions
             }
@@ -306,7 +311,7 @@ impl Machine {
                 let was = std::mem::replace(&mut self.memory.paused, true);
                 let mut actions = if was { vec![] } else { vec![Action::Remember] };
                 if matches!(phase, Phase::Checking | Phase::Fetching) {
-                    self.rest();
+                    self.return_to_idle();
                     actions.push(Action::Abandon);
                 }
                 Ok(actions)
@@ -315,7 +320,7 @@ impl Machine {
                 let was = std::mem::replace(&mut self.memory.paused, false);
                 let mut actions = if was { vec![Action::Remember] } else { vec![] };
                 if matches!(phase, Phase::Idle | Phase::Ready) {
-                    actions.extend(self.check(Look::default()));
+                    actions.extend(self.check(CheckRequest::default()));
                 }
                 Ok(actions)
             }
@@ -332,7 +337,7 @@ impl Machine {
                 // A running check that is periodic, or for another version, does not satisfy this command, so
                 // it is cancelled and replaced.
                 let mut actions = if phase == Phase::Checking { vec![Action::Abandon] } else { vec![] };
-                actions.extend(self.check(Look { version, ordered: true }));
+                actions.extend(self.check(CheckRequest { version, ordered: true }));
                 Ok(actions)
             }
             (UpdateOrder::Check, Phase::Fetching | Phase::Verifying)
@@ -367,12 +372,12 @@ impl Machine {
     }
 
     /// Returns to `Ready` if the standby slot holds a verified release, and otherwise to `Idle`.
-    fn rest(&mut self) {
+    fn return_to_idle(&mut self) {
         self.phase = if self.sealed { Phase::Ready } else { Phase::Idle };
         self.target = self.target.take().filter(|_| self.sealed);
     }
 
-    fn check(&mut self, look: Look) -> Vec<Action> {
+    fn check(&mut self, look: CheckRequest) -> Vec<Action> {
         (self.phase, self.look) = (Phase::Checking, look.clone());
         vec![Action::Check(look)]
     }
@@ -392,7 +397,7 @@ impl Machine {
     }
 
     fn checked(&mut self, found: Result<Found, String>, now: Duration) -> Vec<Action> {
-        self.rest();
+        self.return_to_idle();
         let Found { newest, passed_over, running, server } = match found {
             Ok(found) => found,
             Err(why) => {
@@ -434,7 +439,7 @@ impl Machine {
         self.server_fails_since = self.server_fails_since.or(Some(now)).filter(|_| fails);
         let lasting = self
             .server_fails_since
-            .is_some_and(|since| was_lasting || self.look.ordered || now >= since + LASTING);
+            .is_some_and(|since| was_lasting || self.look.ordered || now >= since + LASTING_OUTAGE);
         self.server = answer.map(|answer| ServerStatus { error: answer.err(), lasting });
     }
 
@@ -442,7 +447,7 @@ impl Machine {
         self.server.as_ref()
     }
 
-    fn good(&mut self) -> Vec<Action> {
+    fn confirm_release(&mut self) -> Vec<Action> {
         self.phase = Phase::Idle;
         let Some(installed) = self.memory.installed.take() else { return vec![] };
         self.memory.floor = self.memory.floor.max(installed.release.sequence);

@@ -5,8 +5,8 @@ use std::time::Duration;
 use orama_protocol::update::{FailedBoot, Release, UpdateOrder, UpdateState};
 use proptest::prelude::*;
 
-use super::machine::{Action, Candidate, Denied, Event, Found, Look, Machine, Running};
-use super::memory::Memory;
+use super::machine::{Action, Candidate, CheckRequest, Denied, Event, Found, Machine, Running};
+use super::memory::UpdateRecord;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -34,7 +34,7 @@ fn found(sequence: u64) -> Event {
     Event::Checked(Ok(Found { newest: Some(candidate(sequence)), ..Found::default() }))
 }
 
-fn opened(memory: Memory, running: Running) -> (Machine, Vec<Action>) {
+fn opened(memory: UpdateRecord, running: Running) -> (Machine, Vec<Action>) {
     Machine::open(memory, running, HOUR, at(0))
 }
 
@@ -58,11 +58,11 @@ fn applied(machine: &mut Machine, sequence: u64) {
     machine.step(Event::Armed(Ok(())), at(40));
 }
 
-const BY_ITSELF: Look = Look { version: None, ordered: false };
+const BY_ITSELF: CheckRequest = CheckRequest { version: None, ordered: false };
 
 #[test]
 fn a_release_is_found_installed_tried_and_good() {
-    let (mut machine, actions) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, actions) = opened(UpdateRecord::default(), running(1, 1, false));
     assert_eq!(actions, []);
     assert_eq!(machine.step(Event::Tick, at(59)), []);
     assert_eq!(machine.step(Event::Tick, at(60)), [Action::Check(BY_ITSELF)]);
@@ -89,7 +89,7 @@ fn a_release_is_found_installed_tried_and_good() {
 
 #[test]
 fn what_is_ready_runs_by_order_only() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     ready(&mut machine, 2);
     let other = machine.order(UpdateOrder::Apply, Some("1.1.0".into()));
     assert_eq!(other, Err(Denied::Another("1.2.0".into())));
@@ -111,7 +111,7 @@ fn what_is_ready_runs_by_order_only() {
 
 #[test]
 fn a_release_that_failed_is_told_with_its_boots_and_not_tried_again_by_itself() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     applied(&mut machine, 2);
     let boot = |phase: &str| FailedBoot { phase: phase.into(), last_lines: vec!["kernel panic".into()] };
     let boots = vec![boot("kernel"), boot("kernel"), boot("unlocking")];
@@ -128,19 +128,19 @@ fn a_release_that_failed_is_told_with_its_boots_and_not_tried_again_by_itself() 
 
 #[test]
 fn without_its_boot_entry_it_is_done_again() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     applied(&mut machine, 2);
     let (machine, actions) = opened(machine.memory, running(1, 2, false));
     assert_eq!(actions, [Action::Remember]);
     assert_eq!(
         (machine.state(), machine.memory),
-        (UpdateState::Idle, Memory { clock: 1002, clock_sequence: 2, ..Memory::default() })
+        (UpdateState::Idle, UpdateRecord { clock: 1002, clock_sequence: 2, ..UpdateRecord::default() })
     );
 }
 
 #[test]
 fn a_pause_lasts_until_it_is_ended() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     machine.order(UpdateOrder::Check, None).unwrap();
     machine.step(found(2), at(1));
     assert_eq!(machine.order(UpdateOrder::Pause, None), Ok(vec![Action::Remember, Action::Abandon]));
@@ -157,7 +157,7 @@ fn a_pause_lasts_until_it_is_ended() {
 
 #[test]
 fn failures_are_told_and_tried_again_more_and_more_seldom() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     let mut now = at(60);
     for pause in [60, 120, 240, 480, 960, 1920, 3600, 3600] {
         assert_eq!(machine.step(Event::Tick, now), [Action::Check(BY_ITSELF)]);
@@ -170,7 +170,7 @@ fn failures_are_told_and_tried_again_more_and_more_seldom() {
 
 #[test]
 fn what_is_ready_gives_way_to_what_is_newer_or_named() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     ready(&mut machine, 3);
     // Periodic checks continue while a release is ready, since a halted release may have been fixed.
     assert_eq!(machine.step(Event::Tick, at(10) + HOUR), [Action::Check(BY_ITSELF)]);
@@ -185,7 +185,7 @@ fn what_is_ready_gives_way_to_what_is_newer_or_named() {
     assert_eq!(machine.order(UpdateOrder::Apply, None).unwrap()[0], Action::Abandon);
     machine.step(Event::Armed(Err("x".into())), at(60));
 
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     machine.order(UpdateOrder::Check, None).unwrap();
     machine.step(found(2), at(1));
     machine.step(Event::Sealed(Ok(())), at(2));
@@ -193,7 +193,7 @@ fn what_is_ready_gives_way_to_what_is_newer_or_named() {
     assert_eq!(machine.state(), UpdateState::Ready, "one news overtook the other");
 
     for (version, next) in [(None, 4), (Some("1.2.0".to_owned()), 2)] {
-        let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+        let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
         ready(&mut machine, 3);
         machine.order(UpdateOrder::Check, version).unwrap();
         assert_eq!(machine.step(found(next), at(70)).len(), 3);
@@ -204,11 +204,12 @@ fn what_is_ready_gives_way_to_what_is_newer_or_named() {
 
 #[test]
 fn who_orders_a_look_does_not_get_what_was_ready_before() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     ready(&mut machine, 3);
     machine.step(Event::Tick, at(10) + HOUR);
     let named = Some("1.2.0".to_owned());
-    let look = |version: &Option<String>| Action::Check(Look { version: version.clone(), ordered: true });
+    let look =
+        |version: &Option<String>| Action::Check(CheckRequest { version: version.clone(), ordered: true });
     // A requested check replaces a periodic check, and also a requested one for another version.
     for version in [None, named.clone()] {
         let actions = machine.order(UpdateOrder::Check, version.clone());
@@ -234,7 +235,7 @@ fn who_orders_a_look_does_not_get_what_was_ready_before() {
 /// ones.
 #[test]
 fn the_newest_release_says_how_late_it_is() {
-    let memory = Memory { clock: 9_000_000, clock_sequence: 2, ..Memory::default() };
+    let memory = UpdateRecord { clock: 9_000_000, clock_sequence: 2, ..UpdateRecord::default() };
     let (mut machine, _) = opened(memory, running(1, 1, false));
     ready(&mut machine, 3);
     assert_eq!((machine.memory.clock, machine.memory.clock_sequence), (1003, 3));
@@ -245,7 +246,7 @@ fn the_newest_release_says_how_late_it_is() {
 
 #[test]
 fn the_number_of_what_runs_is_learned_once() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     for expected in [vec![Action::Remember], vec![]] {
         machine.order(UpdateOrder::Check, None).unwrap();
         let found = Found { running: Some(7), ..Found::default() };
@@ -256,7 +257,7 @@ fn the_number_of_what_runs_is_learned_once() {
 
 /// Release 2 has passed its trial, and the node is about to reboot into release 1.
 fn rolling_back() -> Machine {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     applied(&mut machine, 2);
     machine.memory.installed.as_mut().unwrap().sick = vec!["ipfs".into()];
     let (mut machine, _) = opened(machine.memory, running(2, 2, false));
@@ -295,7 +296,7 @@ fn a_rollback_that_a_power_cut_undid_is_reported_and_can_be_repeated() {
 
 #[test]
 fn a_trial_can_be_rolled_back_but_an_overwritten_slot_cannot() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     ready(&mut machine, 2);
     assert_eq!(machine.begin_rollback(), Err(Denied::Overwritten("1.2.0".into())));
     machine.order(UpdateOrder::Apply, None).unwrap();
@@ -317,7 +318,7 @@ fn a_trial_can_be_rolled_back_but_an_overwritten_slot_cannot() {
 
 #[test]
 fn a_release_whose_slot_was_damaged_is_installed_again() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     applied(&mut machine, 2);
     let (machine, _) = opened(machine.memory, running(2, 2, false));
     let (machine, actions) = opened(machine.memory, running(1, 5, true));
@@ -330,7 +331,7 @@ fn a_release_whose_slot_was_damaged_is_installed_again() {
 
 #[test]
 fn an_error_of_the_update_server_stands_until_the_server_answers() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     let mut check = |hours: u32, answer: Result<(), String>| {
         machine.step(Event::Tick, at(60) + hours * HOUR);
         let found = Found { server: Some(answer), ..Found::default() };
@@ -345,7 +346,7 @@ fn an_error_of_the_update_server_stands_until_the_server_answers() {
 
 #[test]
 fn an_unhealthy_node_checks_every_five_minutes() {
-    let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+    let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
     machine.step(Event::Tick, at(60));
     machine.step(Event::Checked(Ok(Found::default())), at(60));
     machine.hurry();
@@ -360,7 +361,7 @@ proptest! {
     /// floor never decreases.
     #[test]
     fn any_order_of_events_ends_well(events in proptest::collection::vec(0u8..12, 0..60)) {
-        let (mut machine, _) = opened(Memory::default(), running(1, 1, false));
+        let (mut machine, _) = opened(UpdateRecord::default(), running(1, 1, false));
         let (mut runs, mut boot, mut now, mut floor) = (1, 1, at(0), 0);
         // These model whether an apply was requested, and which release the standby boot entry starts.
         let (mut ordered, mut entry) = (false, None);

@@ -12,12 +12,12 @@ use crate::state_file::StateFile;
 /// The size limit allows for eight failed releases with four boots each, and 20 log lines of 494 bytes per
 /// boot, where JSON may escape a byte into six. A damaged file is treated as empty, so releases that it ruled
 /// out are judged again.
-const FILE: StateFile<Memory> =
-    StateFile { name: "updates.json", limit_bytes: 2 << 20, if_damaged: Some(Memory::default) };
+const FILE: StateFile<UpdateRecord> =
+    StateFile { name: "updates.json", limit_bytes: 2 << 20, if_damaged: Some(UpdateRecord::default) };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Memory {
+pub struct UpdateRecord {
     /// Whether an operator has paused updates.
     pub paused: bool,
     /// The highest sequence number that has run successfully here, or 0 if unknown. Nothing lower is
@@ -57,7 +57,7 @@ pub struct Installed {
     pub unready: Vec<String>,
 }
 
-impl Memory {
+impl UpdateRecord {
     pub fn load(volume_root: &Path) -> Result<Self, VaultError> {
         FILE.read(volume_root).map(Option::unwrap_or_default)
     }
@@ -82,7 +82,7 @@ mod tests {
         for newer in ["", r#","more":[1]"#] {
             let text = format!(r#"{{"floor":1,"clock":5,"installed":{installed}{newer}}}{newer}}}"#);
             std::fs::write(volume.path().join("agent/updates.json"), text).unwrap();
-            let memory = Memory::load(volume.path()).unwrap();
+            let memory = UpdateRecord::load(volume.path()).unwrap();
             assert_eq!((memory.floor, memory.clock, memory.clock_sequence), (1, 5, 0));
             assert_eq!(memory.installed.map(|installed| installed.sick), Some(vec![]));
         }

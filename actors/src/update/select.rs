@@ -9,12 +9,12 @@ use orama_protocol::update::{Release, too_young};
 use orama_release::version::compare;
 use orama_release::{JudgeError, Manifest, Trust, judge};
 
-use super::machine::{Candidate, Found, Look};
-use super::memory::Memory;
+use super::machine::{Candidate, CheckRequest, Found};
+use super::memory::UpdateRecord;
 use super::source::Offer;
 
 /// The properties of this node against which offers are judged.
-pub struct Here<'a> {
+pub struct ThisNode<'a> {
     pub arch: &'a str,
     pub channel: &'a str,
     pub flavour: Option<&'a str>,
@@ -36,7 +36,7 @@ pub struct Chosen {
 
 /// Returns the manifest of an offer that is signed, and built for this node's channel and flavour. Any other
 /// offer must not take part in the choice, because its sequence number belongs to another series.
-pub fn accept(here: &Here<'_>, offer: &Offer) -> Result<Manifest, String> {
+pub fn accept(here: &ThisNode<'_>, offer: &Offer) -> Result<Manifest, String> {
     let refused =
         |error: &dyn std::error::Error| format!("{}: {}", offer.pieces.from, orama_failure::chain(error));
     let manifest = judge(here.trust, &offer.latest, &offer.manifest).map_err(|error| refused(&error))?;
@@ -46,9 +46,9 @@ pub fn accept(here: &Here<'_>, offer: &Offer) -> Result<Manifest, String> {
 
 /// Chooses the newest acceptable release. The third value lists why offers were rejected, for the log.
 pub fn choose(
-    here: &Here<'_>,
-    memory: &Memory,
-    look: &Look,
+    here: &ThisNode<'_>,
+    memory: &UpdateRecord,
+    look: &CheckRequest,
     offers: Vec<Offer>,
 ) -> (Found, Option<Chosen>, Vec<String>) {
     let mut problems = vec![];
@@ -91,7 +91,7 @@ pub fn choose(
 
 /// Returns whether the offer's predecessor is worth trying. It is if the offer needs an intermediate release
 /// first, or has signers whom the running release does not trust.
-pub fn leads_on(here: &Here<'_>, memory: &Memory, offer: &Offer) -> bool {
+pub fn needs_predecessor(here: &ThisNode<'_>, memory: &UpdateRecord, offer: &Offer) -> bool {
     match judge(here.trust, &offer.latest, &offer.manifest) {
         Ok(manifest) => {
             manifest.is_for(here.channel, here.flavour).is_ok() && needs_another(memory, &manifest)
@@ -100,20 +100,20 @@ pub fn leads_on(here: &Here<'_>, memory: &Memory, offer: &Offer) -> bool {
     }
 }
 
-pub fn needs_another(memory: &Memory, manifest: &Manifest) -> bool {
+pub fn needs_another(memory: &UpdateRecord, manifest: &Manifest) -> bool {
     manifest.minimum > memory.floor && memory.floor > 0
 }
 
 /// Returns the running release's sequence number, taken from the signed manifests that have its root hash.
-pub fn sequence_of(here: &Here<'_>, offers: impl IntoIterator<Item = Offer>) -> Option<u64> {
+pub fn sequence_of(here: &ThisNode<'_>, offers: impl IntoIterator<Item = Offer>) -> Option<u64> {
     let manifests = offers.into_iter().filter_map(|offer| accept(here, &offer).ok());
     let ours = manifests.filter(|manifest| manifest.root.root_hash.to_string() == here.root_hash);
     ours.map(|manifest| manifest.sequence).max()
 }
 
 fn why_not(
-    here: &Here<'_>,
-    memory: &Memory,
+    here: &ThisNode<'_>,
+    memory: &UpdateRecord,
     by_order: bool,
     manifest: &Manifest,
     newest: &Candidate,
@@ -195,11 +195,11 @@ mod tests {
     }
 
     /// Returns why a node that runs 1.0.0 skips the release: in a periodic check, and in a requested one.
-    fn why(memory: &Memory, clock: u64, change: impl FnOnce(&mut Manifest)) -> [Option<String>; 2] {
+    fn why(memory: &UpdateRecord, clock: u64, change: impl FnOnce(&mut Manifest)) -> [Option<String>; 2] {
         let mut manifest = manifest();
         change(&mut manifest);
         let trust = manifest.trust.clone();
-        let here = Here {
+        let here = ThisNode {
             arch: "amd64",
             channel: "stable",
             flavour: None,
@@ -225,7 +225,7 @@ mod tests {
 
     #[test]
     fn a_release_is_passed_over_for_one_reason_that_is_told() {
-        let (fresh, now) = (Memory::default(), 1_500_000);
+        let (fresh, now) = (UpdateRecord::default(), 1_500_000);
         assert_eq!(why(&fresh, now, |_| ()), [None, None]);
         let says = |answers: [Option<String>; 2], by_itself: &str, by_order: &str| {
             for (answer, expected) in answers.iter().zip([by_itself, by_order]) {
@@ -242,19 +242,19 @@ mod tests {
         let room = "bytes of a slot";
         says(why(&fresh, now, |manifest| manifest.root.data_blocks = 1000), room, room);
 
-        let known = Memory { floor: 8, ..Memory::default() };
+        let known = UpdateRecord { floor: 8, ..UpdateRecord::default() };
         says(why(&known, now, |_| ()), older, older);
-        let known = Memory { floor: 3, ..Memory::default() };
+        let known = UpdateRecord { floor: 3, ..UpdateRecord::default() };
         let between = "needs a release between";
         says(why(&known, now, |manifest| manifest.minimum = 5), between, between);
         let unknown = "may need another release first";
         says(why(&fresh, now, |manifest| manifest.minimum = 5), unknown, "");
         // A clock that is reset to 1970 does not make an expired release valid again.
-        let known = Memory { clock: 3_000_000, clock_sequence: 7, ..Memory::default() };
+        let known = UpdateRecord { clock: 3_000_000, clock_sequence: 7, ..UpdateRecord::default() };
         says(why(&known, 0, |_| ()), "has expired", "");
         // An earlier release that was signed with a clock far ahead makes this one neither expired nor old
         // enough.
-        let known = Memory { clock: 3_000_000, clock_sequence: 6, ..Memory::default() };
+        let known = UpdateRecord { clock: 3_000_000, clock_sequence: 6, ..UpdateRecord::default() };
         assert_eq!(why(&known, now, |_| ()), [None, None]);
         says(why(&known, 1_007_000, |_| ()), "not 2 hours old yet", "");
         let boot = FailedBoot { phase: "kernel".into(), last_lines: vec![] };
@@ -262,7 +262,8 @@ mod tests {
             [(vec![boot], "failed on this node before"), (vec![], "rolled back by the owner")]
         {
             let release = Release { sha256: "before it was renewed".into(), ..release(&manifest()) };
-            let known = Memory { given_up: vec![RolledBack { release, boots }], ..Memory::default() };
+            let known =
+                UpdateRecord { given_up: vec![RolledBack { release, boots }], ..UpdateRecord::default() };
             says(why(&known, now, |_| ()), told, told);
         }
     }

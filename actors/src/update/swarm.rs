@@ -22,13 +22,13 @@ const PARALLEL: usize = 4;
 const PARALLEL_BESIDE_NODES: usize = 1;
 /// How many pieces are pending at a time. It is large so that pieces which only a server has do not block the
 /// rest.
-const LOOKED_FOR: usize = 64;
+const PENDING_PIECES_MAX: usize = 64;
 /// How often the peers' lists of pieces are refreshed.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const REFRESH_LISTS_EVERY: Duration = Duration::from_secs(2);
 /// The pause before retrying a piece that no source delivered.
 const ASK_AGAIN: Duration = Duration::from_secs(3);
 /// How many listed pieces a peer may fail to serve before it is excluded. A power cut can damage one or two.
-const FEW: usize = 2;
+const MISSING_PIECES_MAX: usize = 2;
 /// The download fails after this long without a new piece. The pieces fetched so far are kept.
 const STALLED: Duration = Duration::from_secs(300);
 
@@ -101,9 +101,9 @@ impl<'a> Swarm<'a> {
             (others.iter().filter(|other| mixed(hash, **other) < own).count(), own)
         });
         // Load the peers' lists first, or pieces that they already have would be fetched from servers.
-        self.look().await;
+        self.refresh_piece_lists().await;
         let fetches = wanted.into_iter().map(|piece| self.piece(piece));
-        let mut fetched = stream::iter(fetches).buffer_unordered(LOOKED_FOR);
+        let mut fetched = stream::iter(fetches).buffer_unordered(PENDING_PIECES_MAX);
         while let Some(outcome) = fetched.next().await {
             outcome?;
         }
@@ -112,7 +112,7 @@ impl<'a> Swarm<'a> {
 
     /// Returns whether every piece is in the local store or listed by a peer.
     pub async fn are_at_hand(&self, pieces: impl IntoIterator<Item = Wanted>) -> bool {
-        self.look().await;
+        self.refresh_piece_lists().await;
         pieces
             .into_iter()
             .all(|(hash, bytes)| self.store.has(&hash, bytes) || !self.who_has(&hash).is_empty())
@@ -120,7 +120,7 @@ impl<'a> Swarm<'a> {
 
     async fn piece(&self, piece: Wanted) -> Result<(), String> {
         loop {
-            self.look().await;
+            self.refresh_piece_lists().await;
             let nodes = self.who_has(&piece.0);
             if !nodes.is_empty() {
                 let _turn = self.from_nodes.acquire().await;
@@ -131,9 +131,9 @@ impl<'a> Swarm<'a> {
             // While this piece waits for a server permit, a peer may get it, so the lists are refreshed.
             let mut turn = pin!(self.from_servers.acquire());
             let turn = loop {
-                match tokio::time::timeout(LOOK_EVERY, turn.as_mut()).await {
+                match tokio::time::timeout(REFRESH_LISTS_EVERY, turn.as_mut()).await {
                     Ok(turn) => break Some(turn),
-                    Err(_) => self.look().await,
+                    Err(_) => self.refresh_piece_lists().await,
                 }
                 self.has_stalled()?;
                 if !self.who_has(&piece.0).is_empty() {
@@ -170,7 +170,7 @@ impl<'a> Swarm<'a> {
                         of_node.insert(hash);
                         of_node.len()
                     };
-                    if not_given > FEW {
+                    if not_given > MISSING_PIECES_MAX {
                         self.failed(source, "it lists pieces that it does not serve".into());
                     }
                 }
@@ -204,11 +204,11 @@ impl<'a> Swarm<'a> {
         nodes
     }
 
-    /// Refreshes the peers' lists of pieces, at most once per [`LOOK_EVERY`].
-    async fn look(&self) {
+    /// Refreshes the peers' lists of pieces, at most once per [`REFRESH_LISTS_EVERY`].
+    async fn refresh_piece_lists(&self) {
         {
             let mut known = self.known.borrow_mut();
-            if known.looked.is_some_and(|at| orama_runtime::elapsed(at) < LOOK_EVERY) {
+            if known.looked.is_some_and(|at| orama_runtime::elapsed(at) < REFRESH_LISTS_EVERY) {
                 return;
             }
             known.looked = Some(orama_runtime::now());

@@ -23,7 +23,8 @@ async fn authorize(node: &Node, sequence: u64, from: &str, named: Ipv4Addr, boot
 }
 
 fn is_untouched(node: &Node) -> bool {
-    node.installed.lock().unwrap().is_none() && Memory::load(node.volume.path()).unwrap().given_up.is_empty()
+    node.installed.lock().unwrap().is_none()
+        && UpdateRecord::load(node.volume.path()).unwrap().given_up.is_empty()
 }
 
 #[actix::test]
@@ -42,7 +43,7 @@ async fn a_rollback_needs_a_statement_for_this_node_boot_and_release() {
     assert_eq!(node.link.ask(RollBack).await.unwrap().as_deref(), Ok("0.9.0"));
     assert_eq!(node.installed.lock().unwrap().as_deref(), Some("0.9.0"));
     // The previous agent recognizes a rolled-back release by its manifest hash.
-    let given_up = Memory::load(node.volume.path()).unwrap().given_up;
+    let given_up = UpdateRecord::load(node.volume.path()).unwrap().given_up;
     assert_eq!(
         given_up[0].release.sha256,
         Folder::new(folder.path()).latest().unwrap().latest.sha256.to_string()

@@ -148,7 +148,7 @@ async fn a_release_may_name_the_renewed_number_of_the_running_one_as_its_minimum
     publish(folder.path(), "1.0.0", &[0; 8192]);
     let node = Node::start(addresses(16, 1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
     checked(&node).await;
-    assert_eq!(Memory::load(node.volume.path()).unwrap().floor, 1);
+    assert_eq!(UpdateRecord::load(node.volume.path()).unwrap().floor, 1);
 
     let releases = Folder::new(folder.path());
     let signed = releases.latest().unwrap().manifest;
@@ -164,7 +164,7 @@ async fn a_node_that_changes_its_channel_leaves_the_numbers_and_the_release_of_t
     let folder = tempfile::tempdir().unwrap();
     publish_foreign(folder.path(), "channel", "beta");
     let node = Node::start(addresses(17, 1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
-    Memory { floor: 1000, ..Memory::default() }.store(node.volume.path()).unwrap();
+    UpdateRecord { floor: 1000, ..UpdateRecord::default() }.store(node.volume.path()).unwrap();
     let follow = |channel: &str| {
         let text = format!("[update]\nchannel = '{channel}'");
         node.facts.set_settings(orama_config::settings::Settings::parse(&text).unwrap());

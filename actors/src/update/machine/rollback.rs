@@ -1,5 +1,5 @@
 //! The state machine's part of a rollback. Before the boot entries change, the release is recorded in
-//! `Memory::given_up`, which older agents read too. After a power cut the record can therefore name a
+//! `UpdateRecord::given_up`, which older agents read too. After a power cut the record can therefore name a
 //! rollback that did not happen, and the next boot corrects it.
 
 use orama_protocol::update::{Release, RolledBack};
