@@ -26,19 +26,19 @@ use crate::ports::Wireguard;
 pub const NOT_SYNCHRONIZED: &str = "not synchronized";
 const NTP_PORT: u16 = 123;
 /// The timeout for the first name lookup, and for each response. It is short because the boot waits for both.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for later name lookups. The C library gives each of three resolvers 5 s.
 const NAME_PATIENCE: Duration = Duration::from_secs(15);
 /// The poll intervals after a success and after a failure, which are NTP's usual longest and shortest.
 const ASK_EVERY: Duration = Duration::from_secs(1024);
 const ASK_AGAIN: Duration = Duration::from_secs(64);
 /// The largest difference at which two clocks count as agreeing, in seconds.
-const CLOSE: f64 = 2.0;
+const AGREEMENT_SECONDS: f64 = 2.0;
 /// The offset that raises an alarm, in seconds. Slewing it away would take a week.
-const ALARMING: f64 = 300.0;
+const ALARM_OFFSET_SECONDS: f64 = 300.0;
 /// The largest correction that a single server may cause, in seconds. It is enough for a hardware clock that
 /// was set to any local time.
-const ALONE_MAX: f64 = 15.0 * 3600.0;
+const SINGLE_SERVER_MAX_SECONDS: f64 = 15.0 * 3600.0;
 
 pub struct Clock {
     /// The servers of `agent.toml`, which `[time]` in the settings overrides. Without NTS, the servers of the
@@ -94,19 +94,19 @@ impl Clock {
                 return;
             };
             let leased = leased.lease().into_iter().flat_map(|lease| &lease.ntp).map(ToString::to_string);
-            let patience = if was_right.is_none() { PATIENCE } else { NAME_PATIENCE };
+            let patience = if was_right.is_none() { REQUEST_TIMEOUT } else { NAME_PATIENCE };
             let set = facts.settings().time.clone();
             let (servers, nts) =
                 set.as_ref().map_or((&self.servers, self.nts), |set| (&set.servers, set.nts));
             let offsets = match nts {
-                true => ask_nts(servers, patience + 2 * PATIENCE, &kisses).await,
+                true => ask_nts(servers, patience + 2 * REQUEST_TIMEOUT, &kisses).await,
                 false => ask(resolve(leased.chain(servers.clone()), patience).await, &kisses).await,
             };
             let corrected = match offsets.is_empty() && kisses.any_paused(Instant::now()) {
                 true => Err(ClockError::Kissed),
                 false => self.correct(offsets),
             };
-            if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARMING) {
+            if matches!(corrected, Err(ClockError::Far(seconds)) if seconds > ALARM_OFFSET_SECONDS) {
                 facts.set_alarm("clock", "the clock is far from the time servers'; a reboot sets it");
             } else if matches!(corrected, Ok(_) | Err(ClockError::Far(_))) {
                 facts.clear_alarm("clock");
@@ -134,12 +134,12 @@ impl Clock {
         let answered = offsets.len();
         let (offset, agreed) = agree(offsets, self.floor_offset())?;
         let by = format!("{agreed} of {answered} time servers");
-        let is_far = offset.abs() > CLOSE;
+        let is_far = offset.abs() > AGREEMENT_SECONDS;
         if is_far && self.mesh.while_down(|| time::step(offset)).transpose()?.is_some() {
             time::mark_synchronized()?;
             return Ok(format!("moved by {offset:+.0} s to agree with {by}"));
         }
-        time::slew(offset.clamp(-CLOSE, CLOSE))?;
+        time::slew(offset.clamp(-AGREEMENT_SECONDS, AGREEMENT_SECONDS))?;
         if is_far {
             return Err(ClockError::Far(offset.abs()));
         }
@@ -175,7 +175,7 @@ async fn resolve(servers: impl Iterator<Item = String>, for_names: Duration) -> 
 async fn ask(mut addresses: BTreeSet<SocketAddr>, kisses: &Kisses) -> Vec<f64> {
     addresses.retain(|address| kisses.may_ask(&address.to_string(), Instant::now()));
     let offset = async |address: SocketAddr| {
-        let kiss = match timeout(PATIENCE, AsyncSntpClient::new().synchronize(address)).await.ok()? {
+        let kiss = match timeout(REQUEST_TIMEOUT, AsyncSntpClient::new().synchronize(address)).await.ok()? {
             Ok(answer) => return Some(answer.clock_offset().as_secs_f64()),
             Err(SynchronizationError::ProtocolError(ProtocolError::KissODeath(code))) => match code {
                 KissCode::AccessDenied => Kiss::Deny,
@@ -205,10 +205,10 @@ async fn ask_nts(servers: &[String], limit: Duration, kisses: &Kisses) -> Vec<f6
 fn agree(mut offsets: Vec<f64>, floor: f64) -> Result<(f64, usize), ClockError> {
     offsets.sort_by(f64::total_cmp);
     let median = *offsets.get(offsets.len() / 2).ok_or(ClockError::Silence)?;
-    match offsets.iter().filter(|offset| (*offset - median).abs() <= CLOSE).count() {
+    match offsets.iter().filter(|offset| (*offset - median).abs() <= AGREEMENT_SECONDS).count() {
         agreed if 2 * agreed <= offsets.len() => Err(ClockError::Disagreement),
         _ if median < floor => Err(ClockError::BeforeFloor),
-        1 if median.abs() > ALONE_MAX => Err(ClockError::Alone(median)),
+        1 if median.abs() > SINGLE_SERVER_MAX_SECONDS => Err(ClockError::Alone(median)),
         agreed => Ok((median, agreed)),
     }
 }

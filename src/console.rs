@@ -14,7 +14,7 @@ use orama_slots::record::Record;
 /// The capacity of the queue. It is far more than a boot prints, and still bounds memory.
 const QUEUE_LINES: usize = 512;
 /// How long [`Terminal::finish`] waits. A serial line at 115200 baud writes about 100 lines a second.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 enum Order {
     Line(String),
@@ -59,7 +59,7 @@ impl Terminal {
     pub fn finish(&self) {
         let (tell, told) = sync_channel(1);
         if self.queue.try_send(Order::Tell(tell)).is_ok() {
-            let _ = told.recv_timeout(LAST_WORDS);
+            let _ = told.recv_timeout(FLUSH_TIMEOUT);
         }
     }
 

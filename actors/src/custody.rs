@@ -32,6 +32,7 @@ pub mod checkpoint;
 mod committee;
 mod former;
 mod hand;
+mod heartbeats;
 pub(crate) mod machines;
 pub mod newcomers;
 mod peers;
@@ -40,24 +41,23 @@ mod record;
 mod rekey;
 mod renewal;
 mod set_peers;
-mod signs;
 mod verify;
 mod wallet;
 mod withdraw;
 mod witness;
 
 pub use admissions::publish_machines;
-use ask::Asker;
+use ask::GuardianRequests;
 pub use check::CheckKey;
 use check::KeySource;
-use hand::{Hand, Owner};
+use hand::{Owner, ReshareSecrets};
+pub use heartbeats::AnnounceReboot;
+use heartbeats::Heartbeats;
 pub use peers::ListProblem;
 pub(crate) use presence::heard;
 use presence::{Candidates, LastHeard};
 pub use record::{Record, RecordProblem};
 pub use renewal::{RenewRecovery, RenewalProblem};
-pub use signs::AnnounceReboot;
-use signs::Signs;
 pub use verify::VerifyShares;
 pub use wallet::{ProofProblem, ProveWallet};
 use withdraw::Withdrawal;
@@ -126,10 +126,10 @@ pub struct CustodyActor {
 struct Open {
     record: Record,
     owner: Rc<Owner>,
-    asker: Asker,
+    asker: GuardianRequests,
     /// The state machine. It is `None` during a step, and permanently once the node is leaving its cluster.
     lifecycle: Option<Lifecycle>,
-    hand: Hand,
+    hand: ReshareSecrets,
     candidates: Candidates,
     /// The candidate guardians with their sites and operators, from which the committee is chosen.
     seats: Vec<Seat>,
@@ -137,11 +137,11 @@ struct Open {
     peers_revision: u64,
     /// Serializes peer changes, from the header write until WireGuard has them. The value is true while
     /// WireGuard is behind the header.
-    peers_turn: Arc<Mutex<bool>>,
+    peers_lock: Arc<Mutex<bool>>,
     alarm: Option<SpawnHandle>,
     gathering: Option<SpawnHandle>,
     why: Option<String>,
-    signs: Signs,
+    heartbeats: Heartbeats,
     verified: verify::Verified,
     /// The generation that the node booted with. Release 0.4 may have stored it without signed copies, which
     /// is no guardian's fault, and the reshare after every boot replaces it.
@@ -295,19 +295,19 @@ impl CustodyActor {
                         .with_port_fallback(actor.has_port_fallback);
                     actor.open = Some(Open {
                         record,
-                        asker: Asker::new(client, owner.volume),
+                        asker: GuardianRequests::new(client, owner.volume),
                         owner: Rc::new(owner),
                         lifecycle: Some(lifecycle.sweeping_after(actor.sweep_pause, actor.now())),
-                        hand: Hand::default(),
+                        hand: ReshareSecrets::default(),
                         candidates,
                         seats,
                         last_heard: LastHeard::default(),
                         peers_revision,
-                        peers_turn: Arc::default(),
+                        peers_lock: Arc::default(),
                         alarm: None,
                         gathering: None,
                         why: None,
-                        signs: Signs::default(),
+                        heartbeats: Heartbeats::default(),
                         verified: Default::default(),
                         inherited,
                         withdrawal: None,
@@ -320,7 +320,7 @@ impl CustodyActor {
                     actor.await_volume(false, context);
                     actor.look(context);
                     actor.feed(Event::Clock, context);
-                    actor.show_alive(context);
+                    actor.send_heartbeat(context);
                     return;
                 }
                 Ok((Err(error), ..)) => error.to_string(),
@@ -349,7 +349,7 @@ impl CustodyActor {
             let (Some(open), Ok(Ok(status))) = (actor.open.as_mut(), status) else { return };
             open.seat_committee(actor.links.facts.settings().guardian.committee);
             let mut heard = presence::heard(&status);
-            open.signs.strike_mute(&mut heard, orama_runtime::now());
+            open.heartbeats.remove_unresponsive(&mut heard, orama_runtime::now());
             let members = open.last_heard.members(&open.candidates, &heard, now);
             actor.feed(Event::Members(members), context);
         }));
@@ -361,10 +361,10 @@ impl CustodyActor {
         self.address_rounds = self.address_rounds.wrapping_add(1);
         let (wg, port, round) = (self.links.wg.clone(), self.settings.guardian_port, self.address_rounds);
         let open = self.open.as_ref().filter(|open| open.withdrawal.is_none());
-        let open = open.map(|open| (open.record.clone(), Arc::clone(&open.peers_turn)));
+        let open = open.map(|open| (open.record.clone(), Arc::clone(&open.peers_lock)));
         let follow = async move {
-            if let Some((record, peers_turn)) = open {
-                addresses::record_moves(&wg, &record, &peers_turn).await;
+            if let Some((record, peers_lock)) = open {
+                addresses::record_moves(&wg, &record, &peers_lock).await;
             }
             addresses::ask_around(&wg, port, round).await;
         };
@@ -499,7 +499,7 @@ impl CustodyActor {
                 if let Some(handle) = open.gathering.take() {
                     context.cancel_future(handle);
                 }
-                open.hand = Hand::default();
+                open.hand = ReshareSecrets::default();
             }
             Action::Tell(note) => {
                 self.tell(&note);
@@ -572,7 +572,7 @@ impl Actor for CustodyActor {
             actor.follow_addresses(context);
             actor.rekey(context);
         });
-        context.run_interval(self.settings.show_every, |actor, context| actor.show_alive(context));
+        context.run_interval(self.settings.show_every, |actor, context| actor.send_heartbeat(context));
         context.run_interval(self.settings.verify_every, |_, context| context.notify(VerifyShares));
     }
 }

@@ -46,7 +46,7 @@ struct Inner {
     record: Record,
     links: Links,
     console: Arc<dyn Console>,
-    memory: Mutex<Memory>,
+    memory: Mutex<Cache>,
     /// The changes that wait for the next write. The socket's connection limit bounds them, plus the agent's
     /// own.
     waiting: Mutex<Vec<Waiting>>,
@@ -61,9 +61,9 @@ struct Waiting {
 }
 
 #[derive(Default)]
-struct Memory {
+struct Cache {
     /// The cached shares, or `None` if they must be read from the header.
-    kept: Option<Kept>,
+    kept: Option<CachedShares>,
     /// Incremented whenever the cache is set, so that a slow reader does not overwrite it with stale data.
     epoch: u64,
     /// Whether the guardian has sent `Hello` since this agent started.
@@ -71,7 +71,7 @@ struct Memory {
 }
 
 #[derive(Clone)]
-struct Kept {
+struct CachedShares {
     /// The shares, or `None` if the header holds none.
     held: Option<Arc<Held>>,
     /// Whether their MAC has been verified, which is possible only after unlock.
@@ -167,7 +167,7 @@ impl HeldShares {
         let seen = look(held.as_deref());
         let mut memory = lock(&self.0.memory);
         if memory.epoch == epoch {
-            memory.kept = Some(Kept { held, genuine: false });
+            memory.kept = Some(CachedShares { held, genuine: false });
         }
         Ok(seen)
     }
@@ -230,7 +230,7 @@ impl HeldShares {
         };
         if changed {
             // After a failed write the header's content is unknown, so the cache is cleared.
-            self.keep(written.is_ok().then(|| Kept { held: Some(Arc::new(held)), genuine: true }));
+            self.keep(written.is_ok().then(|| CachedShares { held: Some(Arc::new(held)), genuine: true }));
         }
         for (result, answer) in done {
             let result = match (result, &written) {
@@ -257,11 +257,11 @@ impl HeldShares {
             }
             None => None,
         };
-        self.keep(Some(Kept { held: held.clone(), genuine: true }));
+        self.keep(Some(CachedShares { held: held.clone(), genuine: true }));
         Ok(held)
     }
 
-    fn keep(&self, kept: Option<Kept>) {
+    fn keep(&self, kept: Option<CachedShares>) {
         let mut memory = lock(&self.0.memory);
         memory.kept = kept;
         memory.epoch += 1;

@@ -8,19 +8,19 @@ use std::path::Path;
 use nix::errno::Errno;
 use nix::mount::{MsFlags, mount};
 
-const QUIET: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
+const NOSUID_NODEV_NOEXEC: MsFlags = MsFlags::MS_NOSUID.union(MsFlags::MS_NODEV).union(MsFlags::MS_NOEXEC);
 
 /// The type, target, flags and options of each mount, in order. The sizes limit how much memory a runaway
 /// writer can take.
 const EARLY_MOUNTS: [(&str, &str, MsFlags, &str); 8] = [
-    ("proc", "/proc", QUIET, ""),
-    ("sysfs", "/sys", QUIET, ""),
+    ("proc", "/proc", NOSUID_NODEV_NOEXEC, ""),
+    ("sysfs", "/sys", NOSUID_NODEV_NOEXEC, ""),
     ("devtmpfs", "/dev", MsFlags::MS_NOSUID.union(MsFlags::MS_NOEXEC), "mode=0755"),
-    ("tmpfs", "/run", QUIET, "mode=0755,size=16m"),
-    ("tmpfs", "/tmp", QUIET, "mode=1777,size=16m"),
-    ("cgroup2", "/sys/fs/cgroup", QUIET, "nsdelegate,memory_recursiveprot"),
-    ("efivarfs", "/sys/firmware/efi/efivars", QUIET, ""),
-    ("pstore", super::panic::FOLDER, QUIET, ""),
+    ("tmpfs", "/run", NOSUID_NODEV_NOEXEC, "mode=0755,size=16m"),
+    ("tmpfs", "/tmp", NOSUID_NODEV_NOEXEC, "mode=1777,size=16m"),
+    ("cgroup2", "/sys/fs/cgroup", NOSUID_NODEV_NOEXEC, "nsdelegate,memory_recursiveprot"),
+    ("efivarfs", "/sys/firmware/efi/efivars", NOSUID_NODEV_NOEXEC, ""),
+    ("pstore", super::panic::FOLDER, NOSUID_NODEV_NOEXEC, ""),
 ];
 /// The file systems that a machine without UEFI may lack.
 const OPTIONAL: [&str; 2] = ["efivarfs", "pstore"];

@@ -29,8 +29,8 @@ const ROUNDS_WITHOUT_HINTS: usize = 4;
 
 /// Stores the peers' current endpoints in the header. It does nothing while a peer list is still on its way
 /// to WireGuard, because WireGuard's old endpoints would overwrite the list's new ones.
-pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_turn: &Mutex<bool>) {
-    let Some(_turn) = peers_turn.try_lock().ok().filter(|behind| !**behind) else { return };
+pub(super) async fn record_moves(wg: &Link<WgActor>, record: &Record, peers_lock: &Mutex<bool>) {
+    let Some(_turn) = peers_lock.try_lock().ok().filter(|behind| !**behind) else { return };
     let Ok(Ok(own)) = wg.ask(GetWireguard).await else { return };
     if let Err(problem) = record.write_endpoints(Endpoints::heard_by(&own)).await {
         tracing::error!("cannot record the new address of a peer: {}", describe(&problem));

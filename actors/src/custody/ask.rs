@@ -29,7 +29,7 @@ const _: () = assert!(SWEPT_UPSTREAM_MAX as u64 >= super::PRUNE_EVERY);
 const PATIENT_MAX: usize = 64;
 
 #[derive(Clone)]
-pub(super) struct Asker {
+pub(super) struct GuardianRequests {
     /// The client with long timeouts, for heartbeats and for the requests of a reshare.
     client: GuardianClient,
     /// The client with short timeouts, for requests that are repeated soon anyway and must not hog the
@@ -39,7 +39,7 @@ pub(super) struct Asker {
     volume: [u8; 16],
 }
 
-impl Asker {
+impl GuardianRequests {
     pub fn new(client: GuardianClient, volume: [u8; 16]) -> Self {
         Self { client: client.patient(), quick: client, turns: Rc::new(Semaphore::new(PARALLEL)), volume }
     }

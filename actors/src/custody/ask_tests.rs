@@ -5,10 +5,12 @@ use super::*;
 use crate::shares::GUARDIAN_TIMEOUT;
 
 /// Starts a fake guardian that sends `response` to every request after `delay`.
-async fn answering(delay: Duration, response: &'static str) -> (Asker, Guardian) {
+async fn answering(delay: Duration, response: &'static str) -> (GuardianRequests, Guardian) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let asker =
-        Asker::new(GuardianClient::new("0".repeat(64), listener.local_addr().unwrap().port()), [0; 16]);
+    let asker = GuardianRequests::new(
+        GuardianClient::new("0".repeat(64), listener.local_addr().unwrap().port()),
+        [0; 16],
+    );
     actix_rt::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             actix_rt::spawn(async move {

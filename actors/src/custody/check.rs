@@ -10,7 +10,7 @@ use orama_protocol::diagnosis::CheckResult;
 use orama_protocol::keys::KeyCheck;
 use orama_wallet::Derived;
 
-use super::ask::Asker;
+use super::ask::GuardianRequests;
 use super::hand::Owner;
 use super::{CustodyActor, Open, Record};
 use crate::describe;
@@ -24,7 +24,7 @@ pub struct CheckKey;
 
 pub(super) struct KeySource {
     pub record: Record,
-    pub asker: Asker,
+    pub asker: GuardianRequests,
     pub owner: Rc<Owner>,
     set: Option<ShareSet>,
     /// Whether to try the node's spare shares first, because too few guardians may be left.

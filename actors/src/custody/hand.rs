@@ -33,13 +33,13 @@ impl Owner {
 
 /// The secrets of one reshare. It deliberately implements neither `Debug` nor `Clone`.
 #[derive(Default)]
-pub(super) struct Hand {
+pub(super) struct ReshareSecrets {
     pub key: Option<VolumeKey>,
     envelopes: BTreeMap<Guardian, Rc<Encoded>>,
     reading: Option<Collector>,
 }
 
-impl Hand {
+impl ReshareSecrets {
     /// Splits the key among the guardians `to`. Returns `None` if there is no key or it cannot be split.
     pub fn deal(&mut self, owner: &Owner, generation: u64, to: &BTreeSet<Guardian>) -> Option<ShareSet> {
         let key = self.key.as_ref()?;

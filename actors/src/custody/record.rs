@@ -31,10 +31,10 @@ pub struct Record {
     /// The wallet that the image names.
     owner: Option<Address>,
     /// The cached header, or `None` if it must be read from the disk.
-    kept: Arc<Mutex<Option<Kept>>>,
+    kept: Arc<Mutex<Option<CachedHeader>>>,
 }
 
-struct Kept {
+struct CachedHeader {
     state: EarlyState,
     mac_key: MacKey,
     former: Former,
@@ -240,7 +240,7 @@ impl Record {
 
     async fn blocking<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&dyn DataVolume, &mut Option<Kept>) -> Result<T, RecordProblem> + Send + 'static,
+        work: impl FnOnce(&dyn DataVolume, &mut Option<CachedHeader>) -> Result<T, RecordProblem> + Send + 'static,
     ) -> Result<T, RecordProblem> {
         let mut kept = Arc::clone(&self.kept).lock_owned().await;
         let volume = Arc::clone(&self.volume);
@@ -267,7 +267,7 @@ fn is_succession(state: &EarlyState, wallet: Option<Address>, text: &str) -> Res
 
 /// Takes the state out of the cache, or reads and verifies it from the disk. The caller puts it back, so a
 /// panic in between leaves the cache empty.
-fn take(volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<Kept, RecordProblem> {
+fn take(volume: &dyn DataVolume, kept: &mut Option<CachedHeader>) -> Result<CachedHeader, RecordProblem> {
     if let Some(now) = kept.take() {
         return Ok(now);
     }
@@ -285,12 +285,12 @@ fn take(volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<Kept, Record
     {
         tracing::error!("cannot seal the early state to the TPM: {}", describe(&error));
     }
-    Ok(Kept { state, mac_key, former: Former::default(), listed_at: None })
+    Ok(CachedHeader { state, mac_key, former: Former::default(), listed_at: None })
 }
 
 fn change(
     volume: &dyn DataVolume,
-    kept: &mut Option<Kept>,
+    kept: &mut Option<CachedHeader>,
     edit: impl FnOnce(&mut EarlyState),
 ) -> Result<(), RecordProblem> {
     let mut now = take(volume, kept)?;

@@ -114,7 +114,7 @@ impl CustodyActor {
         write: impl AsyncFnOnce(&Record) -> Result<Option<PeersChange>, PeersProblem> + 'static,
     ) -> ResponseActFuture<Self, Result<(), PeersProblem>> {
         let (wg, facts) = (self.links.wg.clone(), self.links.facts.clone());
-        let open = self.open.as_ref().map(|open| (open.record.clone(), Arc::clone(&open.peers_turn)));
+        let open = self.open.as_ref().map(|open| (open.record.clone(), Arc::clone(&open.peers_lock)));
         let taken = async move {
             let (record, turn) = open.ok_or(PeersProblem::NotOpen)?;
             let mut behind = turn.lock().await;
@@ -137,7 +137,7 @@ impl CustodyActor {
             // already have dropped it.
             let limits = record.look(Limits::of).await.map_err(PeersProblem::Record)?;
             limits.enforce(&wg, &facts).await.map_err(PeersProblem::WireGuard)?;
-            record.with_state(told).await.map_err(PeersProblem::Record)
+            record.with_state(members_in_header).await.map_err(PeersProblem::Record)
         };
         Box::pin(taken.into_actor(self).map(move |result, actor, context| {
             let ((candidates, seats), (members, departed), (known, first)) = result?;
@@ -155,13 +155,14 @@ impl CustodyActor {
     }
 }
 
-type Told = ((Candidates, Vec<Seat>), (Vec<Member>, BTreeMap<String, Departure>), (u64, Option<bool>));
+type HeaderMembers =
+    ((Candidates, Vec<Seat>), (Vec<Member>, BTreeMap<String, Departure>), (u64, Option<bool>));
 
-fn told(volume: &dyn DataVolume, state: &EarlyState) -> Told {
-    let people = (presence::members(state), presence::departed(state));
+fn members_in_header(volume: &dyn DataVolume, state: &EarlyState) -> HeaderMembers {
+    let members = (presence::members(state), presence::departed(state));
     (
         (presence::candidates(state), committee::seats(volume.root(), state)),
-        people,
+        members,
         (state.peers_revision, state.first),
     )
 }

@@ -15,7 +15,7 @@ use orama_keyshare::lifecycle::Guardian;
 use orama_keyshare::secret_name;
 use orama_protocol::peers::{LEAVE_RECORD_LIMIT, LEAVE_SHARES_LIMIT};
 
-use super::ask::Asker;
+use super::ask::GuardianRequests;
 use super::{CustodyActor, Open};
 use crate::ports::Console;
 
@@ -25,7 +25,7 @@ pub(crate) const OPEN_LIMIT: Duration = LEAVE_RECORD_LIMIT;
 const UNDER_WAY: Duration = Duration::from_secs(2);
 /// How long a guardian that times out is retried. It may be busy, because the other nodes reshare at the same
 /// time to move their shares off this node.
-const PATIENCE: Duration = WITHDRAW_LIMIT.saturating_sub(UNDER_WAY).saturating_sub(Duration::from_secs(1));
+const RETRY_LIMIT: Duration = WITHDRAW_LIMIT.saturating_sub(UNDER_WAY).saturating_sub(Duration::from_secs(1));
 /// The time within which [`WithdrawShares`] is answered, whatever the guardians do.
 pub(crate) const WITHDRAW_LIMIT: Duration = LEAVE_SHARES_LIMIT;
 
@@ -78,7 +78,7 @@ impl Open {
         if let Some(begun) = &self.withdrawal {
             return begun.clone();
         }
-        self.signs.fall_silent();
+        self.heartbeats.stop();
         let custody = self.lifecycle.take().map(|lifecycle| lifecycle.custody().clone());
         // Include the guardians that may have shares of an unfinished or a former split.
         let guardians: BTreeSet<Guardian> = custody
@@ -91,21 +91,24 @@ impl Open {
                 return;
             }
             let asked = withdraw_from(&asker, guardians);
-            let told = match tokio::time::timeout(WITHDRAW_LIMIT, asked).await {
-                Ok(answers) => told(&answers, volume),
+            let outcome = match tokio::time::timeout(WITHDRAW_LIMIT, asked).await {
+                Ok(answers) => describe_outcome(&answers, volume),
                 Err(_) => MAY_BE_LEFT.to_owned(),
             };
-            console.line(&told);
-            tracing::info!("{told}");
+            console.line(&outcome);
+            tracing::info!("{outcome}");
         };
         self.withdrawal.insert(work.boxed_local().shared()).clone()
     }
 }
 
-async fn withdraw_from(asker: &Asker, guardians: BTreeSet<Guardian>) -> Vec<(Guardian, Result<(), Failure>)> {
+async fn withdraw_from(
+    asker: &GuardianRequests,
+    guardians: BTreeSet<Guardian>,
+) -> Vec<(Guardian, Result<(), Failure>)> {
     asker.until_idle(UNDER_WAY).await;
     let asked = guardians.into_iter().map(|guardian| async move {
-        let deleted = patiently(PATIENCE, || asker.delete_all(&guardian)).await;
+        let deleted = patiently(RETRY_LIMIT, || asker.delete_all(&guardian)).await;
         (guardian, deleted)
     });
     join_all(asked).await
@@ -129,7 +132,7 @@ where
 }
 
 /// Describes the outcome for the console. The log is not enough, since it is erased with the volume.
-fn told(answers: &[(Guardian, Result<(), Failure>)], volume: [u8; 16]) -> String {
+fn describe_outcome(answers: &[(Guardian, Result<(), Failure>)], volume: [u8; 16]) -> String {
     let left: Vec<String> = answers
         .iter()
         .filter_map(|(guardian, answer)| Some((guardian, answer.as_ref().err()?)))
@@ -173,11 +176,11 @@ mod tests {
         let guardian =
             |last: u8| Guardian { wg_ip: [10, 0, 0, last].into(), node_id: format!("node-10.0.0.{last}") };
         let gone = [(guardian(2), Ok(())), (guardian(3), Ok(()))];
-        assert_eq!(told(&gone, [0; 16]), "this node's shares are deleted at 2 of 2 guardians");
+        assert_eq!(describe_outcome(&gone, [0; 16]), "this node's shares are deleted at 2 of 2 guardians");
         let refused = Failure::Refused("\u{1b}[31m".into());
         let some =
             [(guardian(2), Ok(())), (guardian(3), Err(Failure::TimedOut)), (guardian(4), Err(refused))];
-        let text = told(&some, [0; 16]);
+        let text = describe_outcome(&some, [0; 16]);
         assert!(text.starts_with(
             "this node's shares are deleted at 1 of 3 guardians, not at node-10.0.0.3 (timed out), "
         ));

@@ -10,7 +10,7 @@ use orama_protocol::peers::{Dismissal, Endpoints, LIST_INTERVAL, Peer, PeerList,
 use orama_volume::{DataVolume, Dismissed, EarlyState};
 use orama_wallet::Address;
 
-use super::{Kept, PeersChange, Record, RecordProblem, change, take};
+use super::{CachedHeader, PeersChange, Record, RecordProblem, change, take};
 use crate::admission::Door;
 use crate::custody::newcomers::{self, Informant};
 use crate::custody::peers::{self, ListProblem, Merged};
@@ -81,7 +81,7 @@ impl Record {
 
     /// Adds the machines in `named` that the owner admitted and that this node does not know yet.
     pub(in crate::custody) async fn write_newcomers(&self, mut named: Vec<Peer>, from: Informant) -> Written {
-        self.update(move |volume, Kept { state, listed_at, .. }, owner| {
+        self.update(move |volume, CachedHeader { state, listed_at, .. }, owner| {
             let has_gateway = listed_at.is_some_and(|at| orama_runtime::elapsed(at) < NO_GATEWAY);
             named.retain(|peer| state.wireguard.peers.iter().all(|it| it.public_key != peer.public_key));
             from.retain_credible(&mut named, volume.root(), has_gateway);
@@ -104,7 +104,7 @@ impl Record {
 
     /// Removes the machines whose dismissals the owner signed, and ignores the others.
     pub(in crate::custody) async fn write_dismissals(&self, dismissals: Vec<Dismissal>) -> Written {
-        self.update(move |_, Kept { state, .. }, owner| {
+        self.update(move |_, CachedHeader { state, .. }, owner| {
             let machines = Door::of(owner, state).map(|door| peers::dismissed(state, &dismissals, &door));
             let Some(machines) = machines.filter(|machines| !machines.is_empty()) else { return Ok(None) };
             let mut update = Update::of(state, peers::expelling(state, machines, owner))?;
@@ -116,7 +116,7 @@ impl Record {
 
     /// Removes these machines as if they were dismissed.
     pub(in crate::custody) async fn write_expulsion(&self, machines: Vec<Dismissed>) -> Written {
-        self.update(move |_, Kept { state, .. }, owner| {
+        self.update(move |_, CachedHeader { state, .. }, owner| {
             Update::of(state, peers::expelling(state, machines, owner)).map(Some)
         })
         .await
@@ -153,7 +153,11 @@ impl Record {
 
     async fn update<F>(&self, decide: F) -> Written
     where
-        F: FnOnce(&dyn DataVolume, &mut Kept, Option<Address>) -> Result<Option<Update>, PeersProblem>,
+        F: FnOnce(
+            &dyn DataVolume,
+            &mut CachedHeader,
+            Option<Address>,
+        ) -> Result<Option<Update>, PeersProblem>,
         F: Send + 'static,
     {
         let owner = self.owner;
@@ -195,7 +199,11 @@ impl Update {
             || (self.list.revision, self.first(state)) != (state.peers_revision, state.first)
     }
 
-    fn write(self, volume: &dyn DataVolume, kept: &mut Option<Kept>) -> Result<PeersChange, RecordProblem> {
+    fn write(
+        self,
+        volume: &dyn DataVolume,
+        kept: &mut Option<CachedHeader>,
+    ) -> Result<PeersChange, RecordProblem> {
         let (after, mut before) = (self.merged.peers.clone(), Vec::new());
         change(volume, kept, |state| {
             (state.peers_revision, state.first) = (self.list.revision, self.first(state));

@@ -14,7 +14,7 @@ use orama_wallet::owner::Owner;
 use orama_wallet::sealing::seal_to_owner;
 use zeroize::Zeroizing;
 
-use super::{Kept, PeersChange, Record, RecordProblem, change, take};
+use super::{CachedHeader, PeersChange, Record, RecordProblem, change, take};
 
 const FILE: &str = "rekey";
 const NUMBER_BYTES: usize = 8;
@@ -156,7 +156,9 @@ impl Record {
         sealed_key: String,
     ) -> Result<bool, RekeyProblem> {
         let wallet = self.owner;
-        let write = move |volume: &dyn DataVolume, kept: &mut Option<Kept>| -> Result<bool, RekeyProblem> {
+        let write = move |volume: &dyn DataVolume,
+                          kept: &mut Option<CachedHeader>|
+              -> Result<bool, RekeyProblem> {
             let now = take(volume, kept)?;
             let owner = crate::admission::owner_of(wallet, &now.state).map(|owner| owner.number());
             *kept = Some(now);

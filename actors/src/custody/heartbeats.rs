@@ -26,33 +26,33 @@ const REBOOT_SECONDS: u64 = 1800;
 pub struct AnnounceReboot;
 
 /// A guardian that has not answered for this long counts as unreachable, even if WireGuard hears its host.
-const MUTE_AFTER: Duration = Duration::from_secs(900);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(900);
 
 #[derive(Default)]
-pub(super) struct Signs {
+pub(super) struct Heartbeats {
     /// The guardians without heartbeat support, and until when each is skipped.
     unknown_route: BTreeMap<Ipv4Addr, Instant>,
     /// The guardians that do not answer, and since when. They keep getting heartbeats even if they hold no
     /// share.
-    mute: BTreeMap<Guardian, Instant>,
-    silent: watch::Sender<bool>,
+    unresponsive: BTreeMap<Guardian, Instant>,
+    stopped: watch::Sender<bool>,
 }
 
-impl Signs {
+impl Heartbeats {
     /// Stops heartbeats permanently, including those in flight.
-    pub fn fall_silent(&mut self) {
-        self.silent.send_replace(true);
+    pub fn stop(&mut self) {
+        self.stopped.send_replace(true);
     }
 
-    /// Runs a heartbeat, and cancels it when [`Self::fall_silent`] is called. A cancelled heartbeat may
+    /// Runs a heartbeat, and cancels it when [`Self::stop`] is called. A cancelled heartbeat may
     /// already have sent its request, but in a session older than any that follows, and guardians order
     /// requests by their session.
-    fn unless_silent<F: Future>(&self, heartbeat: F) -> impl Future<Output = Option<F::Output>> + use<F> {
-        let mut silent = self.silent.subscribe();
+    fn unless_stopped<F: Future>(&self, heartbeat: F) -> impl Future<Output = Option<F::Output>> + use<F> {
+        let mut stopped = self.stopped.subscribe();
         async move {
             tokio::select! {
                 biased;
-                _ = silent.wait_for(|silent| *silent) => None,
+                _ = stopped.wait_for(|stopped| *stopped) => None,
                 answers = heartbeat => Some(answers),
             }
         }
@@ -61,14 +61,15 @@ impl Signs {
     fn wanted_by(&mut self, holders: BTreeSet<Guardian>, now: Instant) -> Vec<Guardian> {
         self.unknown_route.retain(|_, until| *until > now);
         let mut wanted = holders;
-        wanted.extend(self.mute.keys().cloned());
+        wanted.extend(self.unresponsive.keys().cloned());
         wanted.retain(|guardian| !self.unknown_route.contains_key(&guardian.wg_ip));
         wanted.into_iter().collect()
     }
 
-    /// Removes from `heard` the hosts whose guardian has not answered for [`MUTE_AFTER`].
-    pub fn strike_mute(&self, heard: &mut BTreeSet<Ipv4Addr>, now: Instant) {
-        for (guardian, _) in self.mute.iter().filter(|(_, since)| now >= **since + MUTE_AFTER) {
+    /// Removes from `heard` the hosts whose guardian has not answered for [`UNRESPONSIVE_AFTER`].
+    pub fn remove_unresponsive(&self, heard: &mut BTreeSet<Ipv4Addr>, now: Instant) {
+        for (guardian, _) in self.unresponsive.iter().filter(|(_, since)| now >= **since + UNRESPONSIVE_AFTER)
+        {
             heard.remove(&guardian.wg_ip);
         }
     }
@@ -76,10 +77,10 @@ impl Signs {
     fn answered(&mut self, guardian: &Guardian, answer: Result<bool, Failure>, now: Instant) {
         match answer {
             Err(Failure::TimedOut | Failure::Unreachable(_)) => {
-                self.mute.entry(guardian.clone()).or_insert(now);
+                self.unresponsive.entry(guardian.clone()).or_insert(now);
             }
             Ok(_) | Err(_) => {
-                self.mute.remove(guardian);
+                self.unresponsive.remove(guardian);
             }
         }
         match answer {
@@ -97,22 +98,22 @@ impl Signs {
 impl CustodyActor {
     /// Sends a heartbeat. Once a reboot is announced it repeats that instead, since the services may take
     /// longer to stop than one announcement lasts.
-    pub(super) fn show_alive(&mut self, context: &mut Context<Self>) {
+    pub(super) fn send_heartbeat(&mut self, context: &mut Context<Self>) {
         // A leaving node sends nothing. Otherwise a guardian that missed the deletion would release its
         // share.
         let Some(open) = self.open.as_mut().filter(|open| open.withdrawal.is_none()) else { return };
-        if *open.signs.silent.borrow() {
+        if *open.heartbeats.stopped.borrow() {
             return context.notify(AnnounceReboot);
         }
         let heartbeat = open.show(Presence::Alive);
-        let shown = open.signs.unless_silent(heartbeat).into_actor(self);
+        let shown = open.heartbeats.unless_stopped(heartbeat).into_actor(self);
         context.spawn(shown.map(|answers, actor, _| actor.take_answers(answers.unwrap_or_default())));
     }
 
     fn take_answers(&mut self, answers: Vec<(Guardian, Result<bool, Failure>)>) {
         let Some(open) = self.open.as_mut() else { return };
         for (guardian, answer) in answers {
-            open.signs.answered(&guardian, answer, orama_runtime::now());
+            open.heartbeats.answered(&guardian, answer, orama_runtime::now());
         }
     }
 }
@@ -124,8 +125,8 @@ impl Open {
     ) -> impl Future<Output = Vec<(Guardian, Result<bool, Failure>)>> + use<> {
         // `lifecycle` is `None` only during a synchronous step, or once the node is leaving.
         let holders = self.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().guardians());
-        self.signs.mute.retain(|guardian, _| self.candidates.contains_key(guardian));
-        let holders = self.signs.wanted_by(holders.unwrap_or_default(), orama_runtime::now());
+        self.heartbeats.unresponsive.retain(|guardian, _| self.candidates.contains_key(guardian));
+        let holders = self.heartbeats.wanted_by(holders.unwrap_or_default(), orama_runtime::now());
         let (asker, of) = (self.asker.clone(), holders.len());
         async move {
             let asked = holders.into_iter().map(|guardian| {
@@ -143,7 +144,7 @@ impl Handler<AnnounceReboot> for CustodyActor {
     fn handle(&mut self, _: AnnounceReboot, _: &mut Self::Context) -> Self::Result {
         let Some(open) = self.open.as_mut() else { return Box::pin(std::future::ready(()).into_actor(self)) };
         // A heartbeat that arrived after the announcement would cancel it.
-        open.signs.fall_silent();
+        open.heartbeats.stop();
         let shown = open.show(Presence::Rebooting { for_seconds: REBOOT_SECONDS });
         Box::pin(shown.into_actor(self).map(|answers, actor, _| actor.take_answers(answers)))
     }
@@ -160,47 +161,47 @@ mod tests {
     #[test]
     fn a_heartbeat_under_way_makes_no_further_step_once_the_node_falls_silent() {
         use futures_util::FutureExt;
-        let mut signs = Signs::default();
-        assert_eq!(signs.unless_silent(async {}).now_or_never(), Some(Some(())));
+        let mut heartbeats = Heartbeats::default();
+        assert_eq!(heartbeats.unless_stopped(async {}).now_or_never(), Some(Some(())));
         let (grant, session) = tokio::sync::oneshot::channel();
-        let mut heartbeat = Box::pin(signs.unless_silent(session));
+        let mut heartbeat = Box::pin(heartbeats.unless_stopped(session));
         assert_eq!(heartbeat.as_mut().now_or_never(), None);
-        signs.fall_silent();
+        heartbeats.stop();
         grant.send(()).unwrap();
         assert_eq!(heartbeat.now_or_never(), Some(None));
-        assert_eq!(signs.unless_silent(async {}).now_or_never(), Some(None));
+        assert_eq!(heartbeats.unless_stopped(async {}).now_or_never(), Some(None));
     }
 
     #[test]
     fn a_guardian_that_knows_no_signs_is_left_alone_for_an_hour() {
-        let (mut signs, begin) = (Signs::default(), Instant::now());
+        let (mut heartbeats, begin) = (Heartbeats::default(), Instant::now());
         let all = [guardian(1), guardian(2), guardian(3)];
         let holders = BTreeSet::from(all.clone());
-        assert_eq!(signs.wanted_by(holders.clone(), begin), all);
-        signs.answered(&all[0], Ok(true), begin);
-        signs.answered(&all[1], Ok(false), begin);
-        signs.answered(&all[2], Err(Failure::TimedOut), begin);
+        assert_eq!(heartbeats.wanted_by(holders.clone(), begin), all);
+        heartbeats.answered(&all[0], Ok(true), begin);
+        heartbeats.answered(&all[1], Ok(false), begin);
+        heartbeats.answered(&all[2], Err(Failure::TimedOut), begin);
         let soon = begin + Duration::from_secs(3599);
-        assert_eq!(signs.wanted_by(holders.clone(), soon), [guardian(1), guardian(3)]);
-        assert_eq!(signs.wanted_by(holders, begin + UNKNOWN_ROUTE_PAUSE), all);
+        assert_eq!(heartbeats.wanted_by(holders.clone(), soon), [guardian(1), guardian(3)]);
+        assert_eq!(heartbeats.wanted_by(holders, begin + UNKNOWN_ROUTE_PAUSE), all);
     }
 
     #[test]
     fn a_guardian_that_does_not_answer_counts_as_silent_until_it_does() {
-        let (mut signs, begin) = (Signs::default(), Instant::now());
-        let heard = |signs: &Signs, now| {
+        let (mut heartbeats, begin) = (Heartbeats::default(), Instant::now());
+        let heard = |heartbeats: &Heartbeats, now| {
             let mut heard = BTreeSet::from([1, 2].map(|last| guardian(last).wg_ip));
-            signs.strike_mute(&mut heard, now);
+            heartbeats.remove_unresponsive(&mut heard, now);
             heard.len()
         };
-        signs.answered(&guardian(1), Err(Failure::TimedOut), begin);
-        signs.answered(&guardian(2), Err(Failure::Refused("busy".into())), begin);
-        let late = begin + MUTE_AFTER;
-        signs.answered(&guardian(1), Err(Failure::Unreachable("refused".into())), late);
-        assert_eq!((heard(&signs, late - Duration::from_secs(1)), heard(&signs, late)), (2, 1));
+        heartbeats.answered(&guardian(1), Err(Failure::TimedOut), begin);
+        heartbeats.answered(&guardian(2), Err(Failure::Refused("busy".into())), begin);
+        let late = begin + UNRESPONSIVE_AFTER;
+        heartbeats.answered(&guardian(1), Err(Failure::Unreachable("refused".into())), late);
+        assert_eq!((heard(&heartbeats, late - Duration::from_secs(1)), heard(&heartbeats, late)), (2, 1));
         // The guardian keeps getting heartbeats even after a reshare has left it without a share.
-        assert_eq!(signs.wanted_by(BTreeSet::new(), late), [guardian(1)]);
-        signs.answered(&guardian(1), Ok(true), late);
-        assert_eq!(heard(&signs, late), 2);
+        assert_eq!(heartbeats.wanted_by(BTreeSet::new(), late), [guardian(1)]);
+        heartbeats.answered(&guardian(1), Ok(true), late);
+        assert_eq!(heard(&heartbeats, late), 2);
     }
 }
