@@ -43,7 +43,8 @@ fn every_route_that_changes_state_has_a_case() {
 async fn a_read_looks_for_an_outage_and_checks_its_credential_in_one_request() {
     let mut site = cluster::site(237);
     let cluster = Cluster::start(&mut site, &[]).await;
-    let status = async |key| cluster.send("GET", "/v1/fleet/report", key, &Value::Null).await.unwrap().status;
+    let status =
+        async |key: &str| cluster.send("GET", "/v1/fleet/report", key, &Value::Null).await.unwrap().status;
     cluster.store.state().key_reads = 0;
     assert_eq!(status(KEY).await, 200);
     assert_eq!(cluster.store.state().key_reads, 1);
