@@ -62,6 +62,7 @@ mod tunnel;
 // The terminal and the operator's files.
 mod bounded;
 mod failure;
+mod help;
 mod local;
 mod output;
 mod platform;
@@ -95,9 +96,11 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Shows the cluster's health and what needs attention; in a terminal, it refreshes until you quit.
+    /// Shows the cluster's health and what needs attention.
+    ///
+    /// In a terminal, it refreshes until you quit.
     Status(status::StatusArgs),
-    /// Invites, enrolls and manages nodes.
+    /// Lists, enrolls, updates, unlocks and removes nodes, and reads their logs.
     #[command(subcommand)]
     Node(node::NodeCommand),
     /// Manages environments: named clusters such as mainnet, devnet and testnet.
@@ -111,48 +114,63 @@ enum Command {
     /// Shows the audit log, and verifies it against the nodes.
     #[command(subcommand)]
     Audit(audit::AuditCommand),
-    /// Shows and changes the cluster's settings: network, time, logs, updates, holds, quotas and backups.
+    /// Shows and changes the cluster's settings.
+    ///
+    /// They cover the network, time, logs, updates, holds, quotas and backups.
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Places services on nodes, and rolls out their modes and revised profiles without a release.
+    /// Places services on nodes, and rolls out their profiles without a release.
     #[command(subcommand)]
     Service(service::ServiceCommand),
     /// Backs up and restores the registry and the data of services.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
-    /// Collects status, logs and metrics of nodes into one file encrypted to your wallet.
+    /// Collects status, logs and metrics into one file encrypted to your wallet.
     Bundle(bundle::BundleArgs),
-    /// Backs up, restores and renames the cluster.
+    /// Repairs the cluster: recover quorum, rotate the secret, check keys, rebuild a replica.
+    ///
+    /// It also renames the cluster. Its `backup` and `restore` cover only the registry, so prefer
+    /// `orama backup create`, which includes the data of services.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Decrypts a bundle or a backup with your wallet.
     Unpack(archive::UnpackArgs),
-    /// Prints your wallet's address, for `image customize --owner`, and its public key, for gateway.toml and `bundle --to`; `wallet new` creates a wallet.
+    /// Shows your wallet's address and public key; `wallet new` creates a wallet.
+    ///
+    /// The address is for `image customize --owner`, and the public key for gateway.toml and `bundle --to`.
     Wallet(wallet::WalletCommand),
-    /// Runs a development cluster on this machine, without QEMU: `orama dev up`.
+    /// Runs a development cluster on this machine, without QEMU.
     #[command(disable_help_flag = true)]
     Dev {
         /// See `orama dev up --help`.
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<std::ffi::OsString>,
     },
-    /// Sets the gateways' certificate for a public name: your own, or one obtained and renewed with ACME.
+    /// Sets the gateways' certificate for a public name.
+    ///
+    /// It is your own, or one that is obtained and renewed with ACME.
     Certificate(certificate::CertificateArgs),
-    /// Prints the secret of a service; `orama secret rqlite` is the password of the rqlite user `client`.
+    /// Prints the secret of a service, such as rqlite's password.
+    ///
+    /// `orama secret rqlite` is the password of the rqlite user `client`.
     Secret(secret::SecretArgs),
-    /// Forwards a local port to a healthy node that runs a service, until Ctrl-C. Needs the role own.
+    /// Forwards a local port to a healthy node that runs a service.
+    ///
+    /// It runs until Ctrl-C, and needs the role own.
     Connect(connect::ConnectArgs),
     /// Manages operators: API keys, wallets and their roles.
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
-    /// Shows and changes the cluster's owner: which wallets, and how many of them, must sign.
+    /// Shows and changes the owner: which wallets, and how many of them, must sign.
     #[command(subcommand)]
     Owner(owner::OwnerCommand),
-    /// Signs in with your wallet for 12 hours, and activates the cluster's environment, creating it if necessary.
+    /// Signs in with your wallet for 12 hours.
+    ///
+    /// It also activates the cluster's environment, creating it if necessary.
     Login(login::LoginArgs),
     /// Removes the sign-in of the active environment, or of --env, from this machine.
     Logout,
-    /// Reports on the health of all nodes.
+    /// Prints a longer health report; prefer `status`.
     #[command(subcommand)]
     Monitor(monitor::MonitorCommand),
     /// Runs WireGuard on this machine.
@@ -184,19 +202,21 @@ fn main() -> ExitCode {
         output::stderr_line("error: a TLS provider was installed twice");
         return ExitCode::FAILURE;
     }
-    let (output, result) =
-        match command().try_get_matches().and_then(|matches| Cli::from_arg_matches(&matches)) {
-            Ok(Cli { json, json_lines, connection, command }) => {
-                let output = if json_lines { Output::json_lines() } else { Output::new(json) };
-                let result = run(command, connection.install(), &output).map_err(node::outage::explain);
-                (output, result)
-            }
-            Err(error) => {
-                let output = Output::new(output::wants_json());
-                let result = usage(&error, &output);
-                (output, result)
-            }
-        };
+    let (output, result) = match help::grouped(command())
+        .try_get_matches()
+        .and_then(|matches| Cli::from_arg_matches(&matches))
+    {
+        Ok(Cli { json, json_lines, connection, command }) => {
+            let output = if json_lines { Output::json_lines() } else { Output::new(json) };
+            let result = run(command, connection.install(), &output).map_err(node::outage::explain);
+            (output, result)
+        }
+        Err(error) => {
+            let output = Output::new(output::wants_json());
+            let result = usage(&error, &output);
+            (output, result)
+        }
+    };
     output.finish(result).unwrap_or_else(|failure| {
         output.failure(&failure);
         ExitCode::from(failure.exit as u8)

@@ -35,6 +35,7 @@ mod invite;
 mod join;
 mod label;
 pub mod leave;
+mod list;
 pub mod logs;
 mod manage;
 pub mod outage;
@@ -56,6 +57,10 @@ pub mod update;
 
 #[derive(Subcommand)]
 pub enum NodeCommand {
+    /// Lists the nodes with their names, roles, addresses and versions.
+    ///
+    /// It exits with 0 whatever their health; `orama status --check` tests that.
+    List(list::ListArgs),
     /// Creates a single-use invite token for one enrollment, or lists and withdraws unused ones.
     ///
     /// In a self-hosted cluster the owner's wallet signs it, so that whoever enrolls the node needs nothing else. That node is a worker, unless you give --control-plane or the owner enrolls it.
@@ -70,23 +75,33 @@ pub enum NodeCommand {
     ///
     /// The owner needs no invite. If the command is interrupted or a node fails, run it again: it resumes.
     Enroll(Box<EnrollArgs>),
-    /// Removes a dead or reflashed node, and enrolls a machine with its name, labels, role and services.
+    /// Replaces a dead or reflashed node with a new machine.
     ///
+    /// The machine gets the node's name, labels, role and services.
     /// If the command is interrupted, run it again on the same machine: it resumes.
     Replace(Box<replace::ReplaceArgs>),
-    /// Fetches the recovery files that this machine lacks, and stores encrypted copies of its own in the cluster; needs one of the owner's wallets.
-    ExportRecovery(WalletArgs),
-    /// Unlocks data volumes with the owner's wallet: all that wait for it after an outage, the genesis node's, or that of a recovery file.
-    Unlock(genesis::UnlockArgs),
-    /// Makes a node bootable again after its TPM was replaced or cleared, or its Secure Boot settings changed; needs cryptsetup.
+    /// Fetches the recovery files that this machine lacks.
     ///
+    /// It also stores encrypted copies of this machine's files in the cluster. It needs one of the owner's
+    /// wallets.
+    ExportRecovery(WalletArgs),
+    /// Unlocks data volumes with the owner's wallet.
+    ///
+    /// It unlocks all that wait for the wallet after an outage, the genesis node's, or that of a recovery
+    /// file.
+    Unlock(genesis::UnlockArgs),
+    /// Makes a node bootable again after its TPM or its Secure Boot settings changed.
+    ///
+    /// Use it also after the TPM was cleared. It needs cryptsetup.
     /// In a rescue system, copy the first 4 MiB of the partition `orama-data` to a file. Run this command on that file, on the machine that has your wallet. Write the file back, then delete it: it now holds the node's WireGuard key. At its next boot the node seals its early state to its current TPM.
     #[cfg(target_os = "linux")]
     Unseal(unseal::UnsealArgs),
     /// Linux only.
     #[cfg(not(target_os = "linux"))]
     Unseal(crate::platform::AnyArgs),
-    /// Shows a node's phase, key shares, services and WireGuard peers; exits with 1 if it is unhealthy.
+    /// Shows a node's phase, key shares, services and WireGuard peers.
+    ///
+    /// It exits with 1 if the node is unhealthy.
     Status {
         #[command(flatten)]
         nodes: several::Nodes,
@@ -100,7 +115,9 @@ pub enum NodeCommand {
     Rollback(update::rollback::RollbackArgs),
     /// Prints, searches and follows the service logs of one or more nodes.
     Logs(logs::LogsArgs),
-    /// Checks a node's DNS, clock, update server and WireGuard peers, and suggests fixes; asks it directly if no gateway answers.
+    /// Checks a node's DNS, clock, update server and peers, and suggests fixes.
+    ///
+    /// If no gateway answers, it asks the node directly.
     Doctor(doctor::DoctorArgs),
     /// Shows a node's kernel log, processes, disk use or sockets.
     // Clap would name the nodes first.
@@ -116,7 +133,10 @@ pub enum NodeCommand {
         #[arg(long, value_name = "NAME", value_parser = service_name)]
         service: Option<String>,
     },
-    /// Sends a command to a node.
+    /// Starts, stops or reloads services, or powers a node off.
+    ///
+    /// It also takes `restart`, `reboot` and `status`, but prefer the commands with those names, which
+    /// handle several nodes.
     // Clap would name the node first.
     #[command(override_usage = "orama node command [OPTIONS] <ACTION> <NODE|--node-id <ID>|--wg-ip <IP>>")]
     Command {
@@ -163,9 +183,13 @@ pub enum NodeCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Makes a worker a control-plane node, which holds the cluster secret and runs the registry; needs the owner's wallet.
+    /// Makes a worker a control-plane node; needs the owner's wallet.
+    ///
+    /// A control-plane node holds the cluster secret and runs the registry.
     Promote(role::RoleArgs),
-    /// Makes a control-plane node a worker, and then rotates the cluster secret; needs the owner's wallet.
+    /// Makes a control-plane node a worker; needs the owner's wallet.
+    ///
+    /// It then rotates the cluster secret.
     Demote {
         #[command(flatten)]
         args: role::RoleArgs,
@@ -175,7 +199,9 @@ pub enum NodeCommand {
     },
     /// Hands the genesis node, which the owner's wallet enrolled, over to a gateway.
     Adopt(adopt::AdoptArgs),
-    /// Releases the key shares that guardians are withholding from a node. Use it only if you expected the request.
+    /// Releases the key shares that guardians are withholding from a node.
+    ///
+    /// Use it only if you expected the request.
     Approve {
         #[command(flatten)]
         node: Node,
@@ -183,7 +209,10 @@ pub enum NodeCommand {
         #[arg(long, value_name = "IP")]
         address: Option<IpAddr>,
     },
-    /// Revokes a node permanently: its guardians delete its key shares and every peer drops it. Afterwards only a recovery file can unlock its data.
+    /// Shuts out a stolen or compromised node permanently.
+    ///
+    /// Its guardians delete its key shares and every peer drops it. Afterwards only a recovery file can
+    /// unlock its data.
     Revoke {
         #[command(flatten)]
         node: Node,
@@ -193,9 +222,14 @@ pub enum NodeCommand {
         #[command(flatten)]
         wallet: WalletArgs,
     },
-    /// Removes a node from the cluster, once other nodes have reshared the keys that it guards. It stops its services and erases its key, so its data cannot be recovered.
+    /// Removes a node from the cluster and erases its key.
+    ///
+    /// The node leaves once other nodes have reshared the keys that it guards. It stops its services and
+    /// erases its key, so its data cannot be recovered.
     Leave(LeaveArgs),
-    /// Signs that the disks of removed nodes are erased or trusted, so that the cluster asks for no rotation of its secret; needs the owner's wallet.
+    /// Signs that the disks of removed nodes are erased or trusted.
+    ///
+    /// The cluster then asks for no rotation of its secret. It needs the owner's wallet.
     TrustDisk(trust_disk::TrustDiskArgs),
 }
 
@@ -268,6 +302,7 @@ pub struct EnrollArgs {
 
 pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
     match command {
+        NodeCommand::List(args) => list::run(&args, &connection.with_key()?.for_diagnosis(), output),
         NodeCommand::Invite { open: Some(command), .. } => {
             invite::open(&command, &connection.with_key()?, output)
         }

@@ -62,15 +62,20 @@ pub fn too_few_control_plane(nodes: &[NodeReport]) -> Option<String> {
 
 pub const COLUMNS: [&str; 6] = ["NODE", "STATE", "UP", "VERSION", "KEY", "SERVICES"];
 
-/// Contains text from the node, which the caller must escape.
-pub fn row(node: &NodeReport) -> [String; 6] {
-    let name = node.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-    let state = match node {
+/// The node's state in one word. It may be text from the node, which the caller must escape.
+pub fn state(node: &NodeReport) -> &str {
+    match node {
         _ if !node.reachable => "UNREACHABLE",
         _ if node.leaving => "leaving",
         _ if is_well(node) => "healthy",
         _ => node.phase.as_str(),
-    };
+    }
+}
+
+/// Contains text from the node, which the caller must escape.
+pub fn row(node: &NodeReport) -> [String; 6] {
+    let name = node.name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+    let state = state(node);
     let state = if node.worker { format!("{state}, worker") } else { state.to_owned() };
     let mut services: String = match node.unhealthy_services.as_slice() {
         _ if !node.reachable => "-".into(),

@@ -58,8 +58,9 @@ fn describe(program: &str, words: &[&str], commands: &mut Commands) {
     assert!(output.status.success(), "{words:?} --help: {output:?}");
     let help = String::from_utf8(output.stdout).unwrap();
     commands.insert([&["."], words].concat().join(" "), features(&help));
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    for line in listed.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("   ")) {
+    // A help text may group its commands under several headings.
+    let groups = help.split("\n\n").filter(|group| group.starts_with("Commands"));
+    for line in groups.flat_map(|group| group.lines().skip(1)).filter(|line| !line.starts_with("   ")) {
         let name = line.split_whitespace().next().unwrap();
         // `orama dev` runs another program, which has its own snapshot.
         if name == "dev" {

@@ -504,6 +504,41 @@ node-10.0.0.5  wallet     -           -          -          settled  only the ow
 }
 
 #[test]
+fn the_list_of_nodes_has_their_addresses_and_succeeds_whatever_their_health() {
+    let named =
+        GOOD.replace(r#""detail":"""#, r#""detail":"","name":"berlin","labels":["eu"],"worker":true"#);
+    let (orama, gateway) = (Orama::new(), FakeGateway::answering(report(&format!("{PEER},{named},{BAD}"))));
+    let ran = orama.at(&gateway, &["node", "list"]);
+    let expected = "\
+NODE           NAME    ROLE           STATE     MESH IP   PUBLIC IP  VERSION  LABELS
+node-10.0.0.4  berlin  worker         healthy   10.0.0.4  192.0.2.4  1.0.0    eu
+node-10.0.0.5  -       control-plane  degraded  10.0.0.5  192.0.2.5  1.0.0    -
+";
+    assert_eq!((ran.code, ran.out.as_str()), (0, expected), "{ran:?}");
+
+    let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
+    let labelled = |label| parse(&orama.at(&gateway, &["node", "list", "--json", "--label", label]).out);
+    assert_eq!(labelled("eu")["nodes"].as_array().unwrap().len(), 1);
+    assert_eq!(labelled("eu")["nodes"][0]["public_ip"], "192.0.2.4");
+    assert_eq!(labelled("us"), serde_json::json!({ "nodes": [] }));
+    let lines = Vec::from_iter(orama.at(&gateway, &["node", "list", "--json-lines"]).out.lines().map(parse));
+    assert_eq!((lines.len(), &lines[1]["node"]), (2, &"node-10.0.0.5".into()));
+    assert_eq!(lines[1]["result"]["labels"], serde_json::json!([]));
+}
+
+#[test]
+fn help_groups_the_commands_by_job() {
+    let help = Orama::new().run(&["--help"], "").out;
+    assert!(help.contains("Commands to check health: start with `orama status`\n  status  "), "{help}");
+    let cluster = help.lines().find(|line| line.starts_with("  cluster ")).unwrap();
+    assert!(cluster.contains("recover") && cluster.contains("rotate"), "{cluster}");
+    assert!(Orama::new().run(&["node", "--help"], "").out.contains("Commands to remove nodes:"));
+    // Grouping hides the commands from clap's own list, which must not affect suggestions or completions.
+    assert!(Orama::new().run(&["statsu"], "").err.contains("'status'"));
+    assert!(Orama::new().run(&["completion", "bash"], "").out.contains("trust-disk"));
+}
+
+#[test]
 fn help_lists_the_exit_codes() {
     let ran = Orama::new().run(&["--help"], "");
     assert_eq!(ran.code, 0);
