@@ -1,5 +1,6 @@
 //! The agent's API: plain HTTP on the node's WireGuard address, bearer token on every request.
-//! Owns routes, bounds and the translation between wire types and messages; decides nothing.
+//! This module owns the routes, their limits, and the translation between wire types and the actors'
+//! messages, including the code of each refusal. The actors make the decisions.
 
 mod audit;
 pub mod auth;
@@ -42,10 +43,12 @@ use orama_actors::membership::CommonServices;
 use orama_actors::registry::Registry;
 use orama_actors::supervise::Unavailable;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use orama_protocol::AGENT_PORT;
 use orama_protocol::agent::{CommandResponse, LOG_SERVICES, NEEDS_OWNER};
 use orama_protocol::audit::WITNESS_PATH;
 use orama_protocol::backup::{AGENT_FILES_PATH, FILES_PIECE_BYTES};
 use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
 use orama_protocol::keys::{
@@ -61,7 +64,6 @@ use orama_protocol::routes::{self, Caller, Port};
 use orama_protocol::signing::AGENT_SIGNING_PATH;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, STATEMENT_LIMIT_BYTES};
 use orama_protocol::update::AGENT_ROLLBACK_PATH;
-use orama_protocol::{AGENT_PORT, ErrorBody};
 use orama_wallet::Address;
 use orama_wallet::statement::{Deed, Order};
 
@@ -72,13 +74,13 @@ use auth::{Gate, Rejection};
 
 /// Largest request body, bytes. The largest real one is a command of under 100 bytes.
 const BODY_LIMIT_BYTES: usize = 64 * 1024;
-/// Connections at a time: a gateway or two with a few requests each, and room for a busy moment.
+/// The limit on open connections. It allows a few requests each from two gateways, with room for bursts.
 const CONNECTIONS: usize = 64;
-/// Of one address: no member of the mesh keeps the gateway out.
+/// The limit for one address, so that no member of the mesh can take all connections from the gateway.
 const CONNECTIONS_EACH: usize = 16;
-/// How long a caller with the right token keeps its place, however many others come.
+/// How long an authenticated connection is protected from eviction when the limit is reached.
 const PROTECTED: Duration = Duration::from_secs(60);
-/// The agent's own log, kept in memory.
+/// The name by which a request asks for the agent's own log.
 const AGENT: &str = "agent";
 
 /// What every handler needs.
@@ -98,18 +100,18 @@ pub struct Node {
     /// The owner's wallet, from the image, a seed or a claim.
     pub owner: Option<Address>,
     pub boot_id: String,
-    /// The kernel's uptime when this node began.
+    /// The kernel's uptime when this agent started. It is large if the node runs as a process on a host.
     pub booted_seconds: f64,
     pub volume_root: PathBuf,
 }
 
 impl Node {
-    /// After all successions that this node knows.
+    /// Returns the owner after all the successions that this node knows.
     pub fn current_owner(&self) -> Option<orama_wallet::owner::Owner> {
         self.owner.map(|wallet| self.registry.facts.owner(wallet))
     }
 
-    /// A refusal, unless the owner has signed this command for this boot of this node.
+    /// Returns a refusal unless the owner has signed this command for this boot of this node.
     fn refuse_unsigned(&self, deed: Deed<'_>, signature: Option<&str>) -> Option<HttpResponse> {
         let owner = self.current_owner()?;
         let node = self.registry.facts.node().identity.map(|identity| identity.node_id).unwrap_or_default();
@@ -118,7 +120,11 @@ impl Node {
             return None;
         }
         tracing::warn!("rejected a command to {deed} that the owner did not sign");
-        Some(refuse(403, format!("the command to {deed} {NEEDS_OWNER}, {owner}, for this boot of {node}")))
+        let code = match owner.successions() {
+            None => ErrorCode::OwnerSignatureNeeded,
+            Some(_) => ErrorCode::SuccessorSignatureNeeded,
+        };
+        Some(refuse(code, format!("the command to {deed} {NEEDS_OWNER}, {owner}, for this boot of {node}")))
     }
 }
 
@@ -154,7 +160,8 @@ fn listen(node: Node, sources: Sources, socket: TcpListener) -> std::io::Result<
 
 fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
     let gate = Gate::new(node.registry.facts.clone());
-    // 250 invited peers and as many dismissals take a third of the list's limit, and more under several wallets.
+    // A list with 250 invited peers and 250 dismissals takes a third of its limit, and more if the owner has
+    // several wallets.
     let (list, statement) = (json_body(orama_protocol::BODY_LIMIT_BYTES), json_body(STATEMENT_LIMIT_BYTES));
     let is_delta = guard::fn_guard(|request| request.head().uri.query() == Some(DELTA_QUERY));
     let delta = web::put().guard(is_delta).to(list::delta);
@@ -167,7 +174,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .app_data(web::Data::new(list::LastList::default()))
         .app_data(json_body(BODY_LIMIT_BYTES))
         .app_data(web::QueryConfig::default().error_handler(|error, _| {
-            let answer = refuse(400, format!("query string: {error}"));
+            let answer = refuse(ErrorCode::BadRequest, format!("query string: {error}"));
             InternalError::from_response(error, answer).into()
         }))
         .service(resource("/v1/agent/status", Method::GET, status::status))
@@ -205,7 +212,7 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
         .service(resource("/v1/agent/genesis-key", Method::GET, genesis::sealed_key));
 }
 
-/// Names that a request may use: the usual services, and whatever this image has a profile for.
+/// Whether a request may name this service: it is a standard one, or this image has a profile for it.
 fn known_service(node: &Node, name: &str) -> bool {
     let facts = &node.registry.facts;
     let has_profile = facts.policy(name).is_some() || facts.services().contains_key(name);
@@ -216,7 +223,7 @@ fn refuse_name(node: &Node) -> HttpResponse {
     let mut names: BTreeSet<String> = node.registry.facts.services().into_keys().collect();
     names.extend(LOG_SERVICES.map(str::to_owned));
     let names: Vec<String> = names.into_iter().collect();
-    refuse(400, format!("service must be one of {}, or all", names.join(", ")))
+    refuse(ErrorCode::InvalidService, format!("service must be one of {}, or all", names.join(", ")))
 }
 
 fn resource<F, Args>(path: &str, method: Method, handler: F) -> actix_web::Resource
@@ -227,17 +234,19 @@ where
     web::resource(path).route(web::method(method).to(handler))
 }
 
-/// Applies the request's row in the table of routes. A request without one is refused.
+/// Checks the caller against the request's row in the table of routes. A request without a row is refused.
 fn refusal(request: &HttpRequest, scope: Scope) -> Option<HttpResponse> {
     match routes::find(Port::Agent, request.method().as_str(), request.match_info().as_str()) {
         Ok(route) if route.caller == Caller::Token => None,
         Ok(_) if scope != Scope::Full => Some(Rejection::NotOpen.answer()),
         Ok(route) if route.caller == Caller::TokenUnlocked => None,
         Ok(_) => operator::refusal_unless_signed(request),
-        Err(methods) if methods.is_empty() => Some(refuse(404, "no such path")),
+        Err(methods) if methods.is_empty() => Some(refuse(ErrorCode::UnknownPath, "no such path")),
         Err(methods) => {
-            let mut answer =
-                refuse(405, format!("{} is not a method of {}", request.method(), request.path()));
+            let mut answer = refuse(
+                ErrorCode::MethodNotAllowed,
+                format!("{} is not a method of {}", request.method(), request.path()),
+            );
             if let Ok(allowed) = HeaderValue::from_str(&methods.join(", ")) {
                 answer.headers_mut().insert(ALLOW, allowed);
             }
@@ -246,13 +255,15 @@ fn refusal(request: &HttpRequest, scope: Scope) -> Option<HttpResponse> {
     }
 }
 
-/// Stands before every route, so a stranger cannot tell a path that exists from one that does not.
+/// Authenticates a request before it is routed, so a caller without the token cannot tell which paths exist.
 async fn check_token(
     request: ServiceRequest,
     next: Next<BoxBody>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let Some(gate) = request.app_data::<web::Data<Gate>>().cloned() else {
-        return Ok(request.into_response(refuse(500, "the API has no token to compare with")));
+        return Ok(
+            request.into_response(refuse(ErrorCode::AgentFailed, "the API has no token to compare with"))
+        );
     };
     let scope = match gate.admit(request.request()) {
         Ok(scope) => scope,
@@ -279,17 +290,28 @@ fn json_body(limit_bytes: usize) -> web::JsonConfig {
 fn bad_json(error: JsonPayloadError, _: &HttpRequest) -> Error {
     let answer = match &error {
         JsonPayloadError::Overflow { limit } | JsonPayloadError::OverflowKnownLength { limit, .. } => {
-            refuse(413, format!("the body is over {limit} bytes"))
+            refuse(ErrorCode::TooLarge, format!("the body is over {limit} bytes"))
         }
-        _ => refuse(400, format!("the body is not the JSON that this route expects: {error}")),
+        _ => refuse(
+            ErrorCode::BadRequest,
+            format!("the body is not the JSON that this route expects: {error}"),
+        ),
     };
     InternalError::from_response(error, answer).into()
 }
 
-/// `{"error": …}` with a status.
-fn refuse(status: u16, error: impl Into<String>) -> HttpResponse {
-    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    HttpResponse::build(status).json(ErrorBody { error: error.into() })
+/// Builds every refusal of this API, so none can lack a code. The code determines the HTTP status.
+fn refuse(code: ErrorCode, message: impl Into<String>) -> HttpResponse {
+    let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    HttpResponse::build(status).json(ErrorResponse::new(code, message))
+}
+
+/// The code for an actor's error that offers only an HTTP status.
+fn code_of_status(status: u16) -> ErrorCode {
+    match ErrorCode::of_status(status) {
+        ErrorCode::Internal => ErrorCode::AgentFailed,
+        code => code,
+    }
 }
 
 fn ok(status: &str) -> CommandResponse {
@@ -300,22 +322,22 @@ fn done(status: &str) -> HttpResponse {
     HttpResponse::Ok().json(ok(status))
 }
 
-/// An actor's reply as a response: `body` makes the JSON of a success, and `status` the code of a refusal.
+/// Responds with an actor's reply. `body` makes the JSON of a success, and `code` classifies an error.
 fn reply<T, B: serde::Serialize, E: std::error::Error>(
     answer: Result<Result<T, E>, Unavailable>,
     body: impl FnOnce(T) -> B,
-    status: impl FnOnce(&E) -> u16,
+    code: impl FnOnce(&E) -> ErrorCode,
 ) -> HttpResponse {
     match answer {
         Ok(Ok(value)) => HttpResponse::Ok().json(body(value)),
-        Ok(Err(error)) => refuse(status(&error), describe(&error)),
+        Ok(Err(error)) => refuse(code(&error), describe(&error)),
         Err(error) => unavailable(error),
     }
 }
 
 /// The response while an actor restarts.
 fn unavailable(error: Unavailable) -> HttpResponse {
-    refuse(503, format!("{error}; try again in a second"))
+    refuse(ErrorCode::Unavailable, format!("{error}; try again in a second"))
 }
 
 #[cfg(test)]

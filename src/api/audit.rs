@@ -3,10 +3,19 @@
 use actix_web::{HttpResponse, web};
 use orama_actors::custody::{Witness, WitnessProblem};
 use orama_protocol::audit::Advance;
+use orama_protocol::errors::ErrorCode;
 
 use super::{Node, reply};
 
 pub async fn witness(node: web::Data<Node>, advance: web::Json<Advance>) -> HttpResponse {
     let answer = node.registry.custody.ask(Witness(advance.into_inner())).await;
-    reply(answer, |it| it, |problem| if matches!(problem, WitnessProblem::Malformed) { 400 } else { 503 })
+    reply(
+        answer,
+        |it| it,
+        |problem| match problem {
+            WitnessProblem::Malformed => ErrorCode::BadRequest,
+            WitnessProblem::NotOpen => ErrorCode::NodeLocked,
+            WitnessProblem::Keep(_) => ErrorCode::Unavailable,
+        },
+    )
 }

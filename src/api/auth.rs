@@ -1,56 +1,58 @@
-//! Who may call the agent: the bearer token check that stands before every route, known or not.
-//! Holds only the SHA-256 of the token, so a comparison in constant time never sees its length.
+//! Checks the bearer token of every request, whether or not its route exists. Only the SHA-256 of the token
+//! is compared, so the time that the comparison takes reveals neither its content nor its length.
 
 use std::net::IpAddr;
 
 use actix_web::http::header;
 use actix_web::{HttpRequest, HttpResponse};
 use orama_actors::facts::{ApiToken, Facts, Scope};
-use orama_protocol::ErrorBody;
+use orama_protocol::errors::ErrorCode;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// Why a request is not let in.
+/// Why a request is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     NoToken,
     WrongToken,
-    /// The token is good for reading, and the volume has not vouched for it yet.
+    /// The token matches the digest in the header, which allows only reads until the volume is open.
     NotOpen,
 }
 
 impl Rejection {
     pub fn answer(self) -> HttpResponse {
-        let (mut answer, error) = match self {
+        let (code, message) = match self {
             Self::NoToken => {
-                (HttpResponse::Unauthorized(), "no bearer token: send `Authorization: Bearer <agent token>`")
+                (ErrorCode::Unauthorized, "no bearer token: send `Authorization: Bearer <agent token>`")
             }
-            Self::WrongToken => (HttpResponse::Unauthorized(), "the bearer token is not this node's"),
+            Self::WrongToken => (ErrorCode::Unauthorized, "the bearer token is not this node's"),
             Self::NotOpen => (
-                HttpResponse::ServiceUnavailable(),
-                "the volume is not open: a locked node only reports status, logs and diagnosis, reboots and powers off; unlock it first",
+                ErrorCode::NodeLocked,
+                "the volume is not open: a locked node only reports status, logs and diagnosis, reboots and \
+                 powers off; unlock it first",
             ),
         };
+        let mut answer = super::refuse(code, message);
         if self != Self::NotOpen {
-            answer.insert_header((header::WWW_AUTHENTICATE, "Bearer"));
+            answer.headers_mut().insert(header::WWW_AUTHENTICATE, header::HeaderValue::from_static("Bearer"));
         }
-        answer.json(ErrorBody { error: error.into() })
+        answer
     }
 }
 
-/// Lets a request in, or gives the answer that refuses it.
+/// Authenticates requests.
 #[derive(Clone)]
 pub struct Gate {
     facts: Facts,
 }
 
 impl Gate {
-    /// The token that counts is the one that the facts name at the time of a request.
+    /// The accepted token is read from `facts` for each request, so a rotation takes effect at once.
     pub fn new(facts: Facts) -> Self {
         Self { facts }
     }
 
-    /// The scope of `request`, or the answer that refuses it.
+    /// Returns what the request's token allows.
     pub fn admit(&self, request: &HttpRequest) -> Result<Scope, Rejection> {
         let source = request.peer_addr().map(|address| address.ip().to_canonical());
         let is_from_file = matches!(source, Some(IpAddr::V4(source)) if self.facts.is_operator(source));
@@ -58,7 +60,7 @@ impl Gate {
         admit(request, self.facts.api_token()).or_else(|_| admit(request, first()))
     }
 
-    /// As [`Gate::admit`], and refuses a token that the open volume has not vouched for yet.
+    /// Like [`Gate::admit`], but also rejects a token that allows only reads.
     pub fn admit_change(&self, request: &HttpRequest) -> Result<(), Rejection> {
         permit_change(self.admit(request)?)
     }

@@ -11,6 +11,7 @@ use orama_actors::lifecycle::machine::{Event, Exit, Verdict};
 use orama_actors::services::{OrderError, ReloadService, RestartService, StartService, StopAll, StopService};
 use orama_actors::supervise::Unavailable;
 use orama_protocol::agent::{Action, CommandRequest};
+use orama_protocol::errors::ErrorCode;
 use orama_wallet::statement::Deed;
 
 use super::auth::Gate;
@@ -36,14 +37,14 @@ pub async fn command(
     if let Some(refusal) = super::operator::refusal_of_command(&request, &node, action).await {
         return refusal;
     }
-    // A locked node can be switched off as by its power button: the header's token is good enough for that.
+    // A locked node may be rebooted or powered off, as its power button would allow too.
     if !matches!(action, Action::Reboot | Action::Poweroff)
         && let Err(refusal) = gate.admit_change(&request)
     {
         return refusal.answer();
     }
     if service.as_ref().is_some_and(|name| name.len() > NAME_LIMIT) {
-        return refuse(400, format!("service names have at most {NAME_LIMIT} characters"));
+        return refuse(ErrorCode::BadRequest, format!("service names have at most {NAME_LIMIT} characters"));
     }
     tracing::info!(%action, service, "command from the gateway");
     let services = &node.registry.services;
@@ -73,63 +74,77 @@ pub async fn command(
         (Action::Leave, None) => leave(&node, dismissal).await,
         (Action::Status, _) => status::status(request, node, last, list).await,
         (Action::Start, None) => start_all(&node).await,
-        (Action::Restart | Action::Reload, None) => refuse(400, format!("{action} needs a service")),
+        (Action::Restart | Action::Reload, None) => {
+            refuse(ErrorCode::BadRequest, format!("{action} needs a service"))
+        }
         (Action::Reboot | Action::Poweroff | Action::Leave, Some(_)) => {
-            refuse(400, format!("{action} takes no service"))
+            refuse(ErrorCode::BadRequest, format!("{action} takes no service"))
         }
     }
 }
 
-/// After a stop of all; those that run are left alone.
+/// Starts the services again after all were stopped. Running services are not restarted.
 async fn start_all(node: &Node) -> HttpResponse {
     match node.registry.boot.ask(BootEvent(Event::StartServices)).await {
         Ok(Verdict::Accepted | Verdict::Ignored) => done("starting"),
-        Ok(Verdict::Denied(why)) => refuse(409, why),
+        Ok(Verdict::Denied(why)) => refuse(ErrorCode::Conflict, why),
         Err(error) => unavailable(error),
     }
 }
 
 async fn shut_down(node: &Node, exit: Exit, status: &str) -> HttpResponse {
     let answer = node.registry.boot.ask(ShutDown { exit, why: "asked for by the gateway".into() }).await;
-    reply(answer, |()| ok(status), |_| 409)
+    reply(answer, |()| ok(status), |_| ErrorCode::Conflict)
 }
 
-/// Permanently. The gateway asks once this node holds no shares. A self-hosted cluster needs the owner's dismissal.
+/// Makes this node leave its cluster permanently. The gateway asks for that once the node holds no shares.
+/// In a self-hosted cluster the request needs the owner's dismissal.
 async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
     match node.registry.custody.ask(MayLeave(dismissal)).await {
         Ok(Ok(true)) => {}
         Ok(Ok(false)) => {
-            return refuse(403, "this node leaves only with a dismissal that its cluster's owner signed");
+            return refuse(
+                ErrorCode::DismissalNeeded,
+                "this node leaves only with a dismissal that its cluster's owner signed",
+            );
         }
-        Ok(Err(problem)) => return refuse(503, describe(&problem)),
+        Ok(Err(problem)) => return refuse(ErrorCode::Unavailable, describe(&problem)),
         Err(error) => return unavailable(error),
     }
     carry_out_leave(node).await
 }
 
 pub(crate) async fn carry_out_leave(node: &Node) -> HttpResponse {
-    // Not cancelled by a disconnect: the first step costs this node's gateway its registry, and so its connections.
+    // The leave is a task of its own, so that a disconnect does not cancel it. Its first step takes the
+    // registry from this node's gateway, which then closes its connections.
     let node = node.clone();
     let leaves = orama_runtime::spawn("leave", async move {
         node.common.let_go_of_this_node().await;
         node.registry.boot.ask(Leave { why: "the gateway lets this node leave".into() }).await
     });
     let Ok(answer) = leaves.await else {
-        return refuse(500, "cannot leave: the agent failed internally; see the agent's log");
+        return refuse(
+            ErrorCode::AgentFailed,
+            "cannot leave: the agent failed internally; see the agent's log",
+        );
     };
     reply(
         answer,
         |()| ok("leaving"),
-        |error| if matches!(error, LeaveRefused::NotNow(_)) { 409 } else { 500 },
+        |error| match error {
+            LeaveRefused::NotNow(_) => ErrorCode::NodeNotRunning,
+            LeaveRefused::Mark(_) => ErrorCode::AgentFailed,
+        },
     )
 }
 
 fn ordered(answer: Result<Result<(), OrderError>, Unavailable>, status: &str) -> HttpResponse {
     let code = |error: &OrderError| match error {
-        OrderError::Unknown(_) => 404,
-        OrderError::NotReloaded { .. } => 400,
-        OrderError::Refused { .. } | OrderError::NotNow { .. } | OrderError::TurnedOff(_) => 409,
-        OrderError::Unavailable(_) => 503,
+        OrderError::Unknown(_) => ErrorCode::UnknownService,
+        OrderError::NotReloaded { .. } => ErrorCode::BadRequest,
+        OrderError::NotNow { .. } => ErrorCode::NodeNotRunning,
+        OrderError::Refused { .. } | OrderError::TurnedOff(_) => ErrorCode::Conflict,
+        OrderError::Unavailable(_) => ErrorCode::Unavailable,
     };
     reply(answer, |()| ok(status), code)
 }

@@ -3,6 +3,7 @@
 use actix_web::{HttpResponse, web};
 use orama_actors::describe;
 use orama_protocol::diagnosis::Topic;
+use orama_protocol::errors::ErrorCode;
 use serde::Deserialize;
 
 use super::{Node, refuse};
@@ -21,8 +22,10 @@ pub async fn diagnosis(
 ) -> HttpResponse {
     match sources.diagnose(&node, query.topic).await {
         Ok(diagnosis) => HttpResponse::Ok().json(diagnosis),
-        Err(error @ DiagnosisError::Shared(_)) => refuse(409, describe(&error)),
-        Err(error @ (DiagnosisError::Busy | DiagnosisError::Timeout)) => refuse(503, describe(&error)),
-        Err(error @ DiagnosisError::Read { .. }) => refuse(500, describe(&error)),
+        Err(error @ DiagnosisError::Shared(_)) => refuse(ErrorCode::Conflict, describe(&error)),
+        Err(error @ (DiagnosisError::Busy | DiagnosisError::Timeout)) => {
+            refuse(ErrorCode::Unavailable, describe(&error))
+        }
+        Err(error @ DiagnosisError::Read { .. }) => refuse(ErrorCode::AgentFailed, describe(&error)),
     }
 }

@@ -1,5 +1,6 @@
-//! `POST /v1/agent/files`: one step in the backup or restore of a service's data folder. The service is stopped only
-//! while its files are copied on the volume; the gateway moves the copy in pieces while it runs.
+//! `POST /v1/agent/files`: one step in the backup or restore of a service's data folder. The service is
+//! stopped only while its files are copied on the volume. The gateway transfers the copy in pieces while the
+//! service runs.
 
 use std::io::{Error, ErrorKind, Result};
 use std::path::PathBuf;
@@ -9,13 +10,14 @@ use orama_actors::facts::Facts;
 use orama_actors::services::{RestartServiceBecause, StartService, StopService};
 use orama_protocol::agent::ServiceState;
 use orama_protocol::backup::{FILES_FORMAT, FILES_PIECE_BYTES, FilesQuery, FilesStep, Part};
+use orama_protocol::errors::ErrorCode;
 use orama_sandbox::{Archive, GoOn};
 use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::{Node, refuse};
 
 pub async fn files(node: web::Data<Node>, query: web::Query<FilesQuery>, piece: web::Bytes) -> HttpResponse {
-    // To its end, whoever hangs up: a service that was stopped must be started again.
+    // The step continues if the client disconnects, because a stopped service must be started again.
     let step = orama_runtime::spawn("service-files", async move {
         // The lock also keeps steps, which may take minutes, from using up the API's few blocking threads.
         let turn = node.registry.facts.data_folders().try_lock();
@@ -25,7 +27,7 @@ pub async fn files(node: web::Data<Node>, query: web::Query<FilesQuery>, piece: 
     });
     match step.await.map_err(Error::other).and_then(|done| done) {
         Ok(bytes) => HttpResponse::Ok().body(bytes),
-        Err(error) => refuse(409, error.to_string()),
+        Err(error) => refuse(ErrorCode::Conflict, error.to_string()),
     }
 }
 
@@ -78,9 +80,9 @@ impl<'a> Folder<'a> {
                 self.check(&sha256).await?;
                 let was = state(&self.node.registry.facts, &self.name);
                 let replaced = self.while_stopped(move |archive, go_on| archive.replace(&data, go_on)).await;
-                // Before the start, as what is left counts against the service's quota.
+                // The old data is deleted before the start, because it counts against the service's quota.
                 let discarded = self.work(false, |archive, go_on| archive.discard_while(go_on)).await;
-                // A restart, as one that began at the moment of the switch may see the old folder.
+                // This is a restart, because a process that started during the switch may see the old folder.
                 let is_up_again = is_up(state(&self.node.registry.facts, &name));
                 if is_up(was) || is_up_again {
                     let why = "restoring a backup".into();
@@ -122,7 +124,8 @@ impl<'a> Folder<'a> {
         self.work(true, work).await
     }
 
-    /// Nothing keeps the service from being started or the node from rebooting meanwhile: the work ends instead.
+    /// Runs `work` on a blocking thread. It is aborted if the node shuts down meanwhile, or, with
+    /// `needs_stop`, if the service is started.
     async fn work<T: Send + 'static>(
         &self,
         needs_stop: bool,

@@ -1,5 +1,6 @@
-//! The owner's paths: the sealed key of a cluster's first node, challenges, and the key that the owner brings back. All ask
-//! for the bearer token as all others do; the key also for the owner's signature, which the unlock actor checks.
+//! The routes with which the owner unlocks a node: they serve the sealed key and a challenge, and take the
+//! opened key. All need the bearer token. The key also needs the owner's signature, which the unlock actor
+//! verifies.
 
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use orama_actors::unlock::{
     CosignedUnlock, GetChallenge, GetGenesisKey, GetRecoveryKey, OwnerRejection, OwnerUnlock,
 };
 use orama_keyshare::VolumeKey;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::genesis::UnlockRequest;
 use orama_wallet::statement::UnlockKind;
 use zeroize::Zeroizing;
@@ -24,7 +26,7 @@ use super::{Node, ok, refuse, unavailable};
 const KEY_BYTES: usize = 32;
 /// Largest unlock request, bytes; a real one has about 350.
 const UNLOCK_LIMIT_BYTES: usize = 4096;
-/// How long it may take.
+/// How long the body of an unlock request may take to arrive.
 const UNLOCK_LIMIT: Duration = Duration::from_secs(5);
 
 pub async fn unlock(node: web::Data<Node>, body: web::Payload) -> HttpResponse {
@@ -32,58 +34,65 @@ pub async fn unlock(node: web::Data<Node>, body: web::Payload) -> HttpResponse {
         Ok(message) => {
             respond(node.registry.unlock.ask(message).await.map(|it| it.map(|()| ok("unlocking"))))
         }
-        Err((status, why)) => refuse(status, why),
+        Err((code, why)) => refuse(code, why),
     };
-    // The key still stands in the connection's buffer, which is overwritten when it is freed (`pid1::memory`).
+    // The key is still in the connection's buffer. Closing frees that, and `pid1::memory` then overwrites it.
     response.head_mut().set_connection_type(ConnectionType::Close);
     response
 }
 
-/// Into memory that is wiped: an extractor of actix-web would leave a copy in a buffer of its own.
-async fn read(mut body: web::Payload) -> Result<UnlockRequest, (u16, String)> {
+/// Reads the body into memory that is wiped. An extractor of actix-web would leave a copy of the key behind.
+async fn read(mut body: web::Payload) -> Result<UnlockRequest, (ErrorCode, String)> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(UNLOCK_LIMIT_BYTES));
     let all = async {
         while let Some(chunk) = body.next().await {
-            let chunk = chunk.map_err(|error| (400, format!("the body ended early: {error}")))?;
+            let chunk =
+                chunk.map_err(|error| (ErrorCode::BadRequest, format!("the body ended early: {error}")))?;
             if bytes.len() + chunk.len() > UNLOCK_LIMIT_BYTES {
-                return Err((413, format!("the body is over {UNLOCK_LIMIT_BYTES} bytes")));
+                return Err((ErrorCode::TooLarge, format!("the body is over {UNLOCK_LIMIT_BYTES} bytes")));
             }
             bytes.extend_from_slice(&chunk);
         }
         Ok(())
     };
-    timeout(UNLOCK_LIMIT, all).await.map_err(|_| (408, "the body did not arrive in time".to_owned()))??;
+    timeout(UNLOCK_LIMIT, all)
+        .await
+        .map_err(|_| (ErrorCode::RequestTimeout, "the body did not arrive in time".to_owned()))??;
     // The error's text could repeat the key.
     serde_json::from_slice(&bytes).map_err(|error| {
         let (line, column) = (error.line(), error.column());
-        (400, format!("the body is not the JSON that this route expects, at line {line} column {column}"))
+        (
+            ErrorCode::BadRequest,
+            format!("the body is not the JSON that this route expects, at line {line} column {column}"),
+        )
     })
 }
 
-/// Or a status and the reason.
-fn message(request: &UnlockRequest) -> Result<CosignedUnlock, (u16, String)> {
+/// Validates the request and converts it into the unlock actor's message.
+fn message(request: &UnlockRequest) -> Result<CosignedUnlock, (ErrorCode, String)> {
     let key = STANDARD
         .decode(request.key.expose())
         .map(Zeroizing::new)
-        .map_err(|error| (400, format!("key is not base64: {error}")))?;
+        .map_err(|error| (ErrorCode::BadRequest, format!("key is not base64: {error}")))?;
     if key.len() != KEY_BYTES {
-        return Err((400, format!("key has {} bytes instead of {KEY_BYTES}", key.len())));
+        return Err((ErrorCode::BadRequest, format!("key has {} bytes instead of {KEY_BYTES}", key.len())));
     }
-    let key = VolumeKey::from_slice(&key).map_err(|error| (500, error.to_string()))?;
+    let key = VolumeKey::from_slice(&key).map_err(|error| (ErrorCode::AgentFailed, error.to_string()))?;
     let kind = match request.kind.as_str() {
         "" | "genesis" => UnlockKind::Genesis,
         "recovery" => UnlockKind::Recovery,
-        _ => return Err((400, "kind is neither genesis nor recovery".to_owned())),
+        _ => return Err((ErrorCode::BadRequest, "kind is neither genesis nor recovery".to_owned())),
     };
     if request.challenge.is_empty() && request.signature.is_empty() {
         return Ok(CosignedUnlock(OwnerUnlock { key, kind, answer: None }, Vec::new()));
     }
     let challenge = challenge(&request.challenge)
-        .ok_or_else(|| (400, "challenge is not 64 lowercase hex digits".to_owned()))?;
+        .ok_or_else(|| (ErrorCode::BadRequest, "challenge is not 64 lowercase hex digits".to_owned()))?;
     let signatures = orama_wallet::owner::split(&request.signature)
-        .map_err(|error| (400, format!("signature: {error}")))?;
-    let (first, others) =
-        signatures.split_first().ok_or_else(|| (400, "signature: it is missing".to_owned()))?;
+        .map_err(|error| (ErrorCode::BadRequest, format!("signature: {error}")))?;
+    let (first, others) = signatures
+        .split_first()
+        .ok_or_else(|| (ErrorCode::BadRequest, "signature: it is missing".to_owned()))?;
     Ok(CosignedUnlock(OwnerUnlock { key, kind, answer: Some((challenge, *first)) }, others.to_vec()))
 }
 
@@ -95,12 +104,12 @@ pub async fn sealed_key(node: web::Data<Node>) -> HttpResponse {
     respond(node.registry.unlock.ask(GetGenesisKey).await)
 }
 
-/// For the recovery key that an operator kept.
+/// Issues the challenge for an unlock with a recovery file.
 pub async fn challenge_for_recovery(node: web::Data<Node>) -> HttpResponse {
     respond(node.registry.unlock.ask(GetChallenge).await)
 }
 
-/// The sealed key, for a recovery file.
+/// Serves the sealed key, from which the CLI writes a recovery file.
 pub async fn recovery_key(node: web::Data<Node>) -> HttpResponse {
     respond(node.registry.unlock.ask(GetRecoveryKey).await)
 }
@@ -109,14 +118,18 @@ fn respond<T: serde::Serialize>(answer: Result<Result<T, OwnerRejection>, Unavai
     match answer {
         Ok(Ok(body)) => HttpResponse::Ok().json(body),
         Ok(Err(refusal)) => {
-            let status = match &refusal {
-                OwnerRejection::NotWaiting(_) | OwnerRejection::NoOwner => 409,
-                OwnerRejection::NoAnswer | OwnerRejection::Challenge(_) | OwnerRejection::Signer(_) => 401,
-                OwnerRejection::WrongKey => 403,
-                OwnerRejection::TooSoon(_) => 429,
-                OwnerRejection::Open(_) | OwnerRejection::Random(_) | OwnerRejection::NodeId => 500,
+            let code = match &refusal {
+                OwnerRejection::NotWaiting(_) | OwnerRejection::NoOwner => ErrorCode::Conflict,
+                OwnerRejection::NoAnswer | OwnerRejection::Challenge(_) | OwnerRejection::Signer(_) => {
+                    ErrorCode::SignatureRejected
+                }
+                OwnerRejection::WrongKey => ErrorCode::WrongVolumeKey,
+                OwnerRejection::TooSoon(_) => ErrorCode::TooManyRequests,
+                OwnerRejection::Open(_) | OwnerRejection::Random(_) | OwnerRejection::NodeId => {
+                    ErrorCode::AgentFailed
+                }
             };
-            refuse(status, refusal.to_string())
+            refuse(code, refusal.to_string())
         }
         Err(error) => unavailable(error),
     }

@@ -2,14 +2,18 @@
 
 use actix_web::{HttpResponse, web};
 use orama_actors::custody::{CheckKey, ProveWallet, RenewRecovery, VerifyShares};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::keys::{RecoveryCopy, RenewalRequest};
 
-use super::{Node, refuse, reply, unavailable};
+use super::{Node, code_of_status, refuse, reply, unavailable};
 
 pub async fn check(node: web::Data<Node>) -> HttpResponse {
     match node.registry.custody.ask(CheckKey).await {
         Ok(Some(check)) => HttpResponse::Ok().json(check),
-        Ok(None) => refuse(503, "cannot check the key: its shares are changing; try again in a second"),
+        Ok(None) => refuse(
+            ErrorCode::Unavailable,
+            "cannot check the key: its shares are changing; try again in a second",
+        ),
         Err(error) => unavailable(error),
     }
 }
@@ -17,16 +21,27 @@ pub async fn check(node: web::Data<Node>) -> HttpResponse {
 pub async fn shares(node: web::Data<Node>) -> HttpResponse {
     match node.registry.custody.ask(VerifyShares).await {
         Ok(Some(check)) => HttpResponse::Ok().json(check),
-        Ok(None) => refuse(503, "cannot check the shares: the volume is not open; unlock the node first"),
+        Ok(None) => refuse(
+            ErrorCode::NodeLocked,
+            "cannot check the shares: the volume is not open; unlock the node first",
+        ),
         Err(error) => unavailable(error),
     }
 }
 
 pub async fn renew(node: web::Data<Node>, body: web::Json<RenewalRequest>) -> HttpResponse {
-    reply(node.registry.custody.ask(RenewRecovery(body.into_inner())).await, |it| it, |it| it.status())
+    reply(
+        node.registry.custody.ask(RenewRecovery(body.into_inner())).await,
+        |it| it,
+        |it| code_of_status(it.status()),
+    )
 }
 
 pub async fn prove_wallet(node: web::Data<Node>, body: web::Json<RecoveryCopy>) -> HttpResponse {
     let answer = node.registry.custody.ask(ProveWallet(body.into_inner())).await;
-    reply(answer, |()| serde_json::json!({ "status": "verified" }), |problem| problem.status())
+    reply(
+        answer,
+        |()| serde_json::json!({ "status": "verified" }),
+        |problem| code_of_status(problem.status()),
+    )
 }

@@ -1,5 +1,6 @@
 //! `PUT /v1/agent/peers`: the cluster as the gateway knows it, whole or as a delta.
-//! The last accepted list stays in memory only to shorten requests and replies. Each list is judged again and in full.
+//! The last accepted list stays in memory only to shorten requests and replies. Every list is still validated
+//! in full.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,6 +9,7 @@ use actix_web::{HttpResponse, web};
 use orama_actors::custody::SetPeers;
 use orama_protocol::agent::WireguardPeerStatus;
 use orama_protocol::delta::{Delta, digest};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::peers::{PeerList, is_heard, moved};
 use serde_json::json;
 
@@ -43,7 +45,8 @@ impl LastList {
         Arc::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Drops the peers that are heard where the caller's list has them. A list that somebody else sent hides nothing.
+    /// Removes the peers that had a recent handshake at the endpoint in the caller's list, as the caller
+    /// knows those. If the last list is not the one with `digest`, all peers are kept.
     pub fn retain_unusual(&self, digest: &str, peers: &mut Vec<WireguardPeerStatus>) {
         let last = self.get();
         peers.retain(|peer| last.digest != digest || !last.is_as_listed(peer));
@@ -61,7 +64,7 @@ pub async fn whole(
         *last.0.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(accepted);
         body
     };
-    reply(node.registry.custody.ask(SetPeers(list.into_inner())).await, body, peers::status_of)
+    reply(node.registry.custody.ask(SetPeers(list.into_inner())).await, body, peers::code_of)
 }
 
 pub async fn delta(
@@ -71,7 +74,10 @@ pub async fn delta(
 ) -> HttpResponse {
     match delta.apply(&last.get().text).and_then(|text| serde_json::from_str(&text).ok()) {
         Some(list) => whole(node, last, web::Json(list)).await,
-        None => refuse(400, "cannot apply the delta: this node's last list is another; send the whole list"),
+        None => refuse(
+            ErrorCode::BadRequest,
+            "cannot apply the delta: this node's last list is another; send the whole list",
+        ),
     }
 }
 

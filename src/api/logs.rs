@@ -1,5 +1,6 @@
-//! `GET /v1/agent/logs` (the last lines) and `GET /v1/agent/logs/search` (filtered and paged), for one service, the agent,
-//! or all of them. A name becomes part of a path only after it was found among the node's services.
+//! `GET /v1/agent/logs` (the last lines) and `GET /v1/agent/logs/search` (filtered and paged), for one
+//! service, the agent, or all of them. A name becomes part of a path only after it was found among the node's
+//! services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +11,15 @@ use orama_actors::logs::{TAIL_BYTES, retained};
 use orama_actors::services::{EARLY_SERVICE, TailError};
 use orama_protocol::agent::LogLines;
 use orama_protocol::empty_is_absent;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::logs::{LogExcerpt, LogPage, LogQuery};
 use serde::Deserialize;
 
 use super::{AGENT, Node, known_service, refuse, refuse_name};
 use crate::diagnosis::Sources;
 
-/// Log text in one response, bytes of JSON: half of what a gateway accepts, as each log may exceed its part by a line.
+/// The limit on log text in one response, in bytes of JSON. It is half of what a gateway accepts, because
+/// each log may exceed its part by a line.
 const BUDGET_BYTES: usize = orama_protocol::BODY_LIMIT_BYTES / 2;
 /// The key that announces a truncated response. No service can have this name.
 const TRUNCATED: &str = "_truncated";
@@ -27,7 +30,7 @@ pub struct Query {
     service: Option<String>,
     #[serde(default, deserialize_with = "empty_is_absent")]
     lines: Option<LogLines>,
-    /// The agent's own lines always have them.
+    /// Starts each line with its time. The agent's own lines always do.
     #[serde(default)]
     timestamps: bool,
 }
@@ -65,7 +68,7 @@ pub async fn search(
 ) -> HttpResponse {
     let (filter, mut cursors) = match parse(&query) {
         Ok(parsed) => parsed,
-        Err(why) => return refuse(400, why),
+        Err(why) => return refuse(ErrorCode::BadRequest, why),
     };
     respond(node, sources, query.into_inner().service, move |logs| {
         let mut page = LogPage::default();
@@ -107,13 +110,13 @@ fn parse(query: &LogQuery) -> Result<(Filter, BTreeMap<String, Cursor>), String>
 struct Selection {
     node: web::Data<Node>,
     sources: web::Data<Sources>,
-    /// None: all.
+    /// `None` selects every log.
     service: Option<String>,
 }
 
 impl Selection {
-    /// Reads one log at a time. `take` gets its part of the budget and returns what it used. An unreadable log fails the
-    /// request only if no other was asked for.
+    /// Reads one log at a time. `take` gets its part of the budget and returns what it used. An unreadable
+    /// log fails the request only if no other was asked for.
     fn each(
         &self,
         mut take: impl FnMut(&str, Result<Retained, TailError>, usize) -> usize,
@@ -157,9 +160,11 @@ async fn respond<T: serde::Serialize + Send + 'static>(
     }
     match orama_runtime::blocking(move || read(Selection { node, sources, service })).await {
         Ok(Ok(body)) => HttpResponse::Ok().json(body),
-        Ok(Err(error @ TailError::Unknown(_))) => refuse(404, describe(&error)),
-        Ok(Err(error @ TailError::Locked)) => refuse(503, describe(&error)),
-        Ok(Err(error @ TailError::Read { .. })) => refuse(500, describe(&error)),
-        Err(_) => refuse(500, "cannot read the logs: the reader panicked; see the agent's log"),
+        Ok(Err(error @ TailError::Unknown(_))) => refuse(ErrorCode::UnknownService, describe(&error)),
+        Ok(Err(error @ TailError::Locked)) => refuse(ErrorCode::NodeLocked, describe(&error)),
+        Ok(Err(error @ TailError::Read { .. })) => refuse(ErrorCode::AgentFailed, describe(&error)),
+        Err(_) => {
+            refuse(ErrorCode::AgentFailed, "cannot read the logs: the reader panicked; see the agent's log")
+        }
     }
 }

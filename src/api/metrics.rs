@@ -1,5 +1,5 @@
-//! `GET /v1/agent/metrics`: the node in Prometheus' text format. Labels come from profiles, from the kernel's table
-//! of system calls and from our own words, so their number is bounded; see `orama_actors::refusals`.
+//! `GET /v1/agent/metrics`: the node in Prometheus' text format. Labels come from profiles, from the kernel's
+//! table of system calls and from constants, so their number is bounded; see `orama_actors::refusals`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,6 +10,7 @@ use orama_actors::facts::Facts;
 use orama_actors::ports::Usage;
 use orama_actors::refusals::Counter;
 use orama_protocol::agent::ServiceState;
+use orama_protocol::errors::ErrorCode;
 use orama_sandbox::CGROUP_BASE;
 
 use super::{Node, refuse};
@@ -27,7 +28,7 @@ pub async fn metrics(node: web::Data<Node>, sources: web::Data<Sources>) -> Http
     // Reads control files and quotas of every service.
     match orama_runtime::blocking(move || render(&node)).await {
         Ok(text) => HttpResponse::Ok().content_type(CONTENT_TYPE).body(text + &tasks),
-        Err(error) => refuse(503, error.to_string()),
+        Err(error) => refuse(ErrorCode::Unavailable, error.to_string()),
     }
 }
 
@@ -103,7 +104,7 @@ fn services(page: &mut Page, facts: &Facts) {
     page.each(&usage, |it| Some(it.forks_refused));
 }
 
-/// Text in the exposition format. Families and samples come in turn.
+/// Text in the exposition format. A sample belongs to the family that was declared last.
 #[derive(Default)]
 struct Page {
     text: String,

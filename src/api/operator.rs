@@ -1,5 +1,6 @@
-//! What the holder of a node or recovery file may do without the owner's wallet. The file has the agent token and a
-//! WireGuard key, whose peer is known by its mesh address. Alone it reads, and sends what the owner has signed.
+//! Limits what the holder of a node file or recovery file may do without the owner's wallet. Such a file has
+//! the agent token and a WireGuard key, and its holder is recognized by the mesh address. The file alone
+//! allows reading, and sending what the owner has signed.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use super::Node;
 /// The signature at genesis also covers an adoption that follows within this time, as older CLIs expect.
 const ADOPTION: Duration = Duration::from_secs(3600);
 
-/// For commands other than `status`. Those that carry their own signature pass.
+/// Checks a command other than `status`. A command that carries its own signature is verified later.
 pub async fn refusal_of_command(request: &HttpRequest, node: &Node, action: Action) -> Option<HttpResponse> {
     let needs_dismissal = async || matches!(node.registry.custody.ask(MayLeave(None)).await, Ok(Ok(false)));
     if action == Action::Poweroff || (action == Action::Leave && needs_dismissal().await) {
@@ -35,7 +36,7 @@ pub fn refusal_unless_signed(request: &HttpRequest) -> Option<HttpResponse> {
     if is_from_file(request, node) { refusal_of_anyone(request, node) } else { None }
 }
 
-/// For [`CLUSTER_SECRET_PATH`], which a token alone opens from no address.
+/// Demands the owner's signature whatever the caller's address, as [`CLUSTER_SECRET_PATH`] requires.
 pub fn refusal_of_anyone(request: &HttpRequest, node: &Node) -> Option<HttpResponse> {
     let facts = node.registry.facts.node();
     let is_genesis = facts.identity.is_some_and(|identity| identity.first == Some(true));
@@ -48,7 +49,7 @@ pub fn refusal_of_anyone(request: &HttpRequest, node: &Node) -> Option<HttpRespo
     node.refuse_unsigned(Deed::Manage, signature)
 }
 
-/// As the router sees it, with percent escapes decoded.
+/// Returns the path as the router sees it, with percent escapes decoded.
 fn path(request: &HttpRequest) -> &str {
     request.match_info().as_str()
 }

@@ -1,4 +1,5 @@
-//! What the token opens from a node file's tunnel and from a gateway. No actor runs, so a request that passes gets 503.
+//! What the token allows from a node file's tunnel and from a gateway. No actor runs, so a request that
+//! passes gets 503.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

@@ -8,49 +8,63 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::custody::{Dismiss, GetClusterSecret, PeersProblem};
 use orama_actors::wg::Redirect;
 use orama_mesh::PublicKey;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::peers::{Dismissal, Endpoints, EndpointsTaken, PEERS_MAX};
 
 use super::{Node, ok, operator, refuse, reply};
 
-/// It needs the token too, but the owner's signature authorizes it.
+/// The request needs the token like any other, but the owner's signature is what authorizes a dismissal.
 pub async fn dismissal(node: web::Data<Node>, machine: web::Json<Dismissal>) -> HttpResponse {
     if let Some(why) = node.common.would_lose_quorum(&machine.node_id).await {
-        return refuse(409, why);
+        return refuse(ErrorCode::Conflict, why);
     }
-    reply(node.registry.custody.ask(Dismiss(machine.into_inner())).await, |()| ok("dismissed"), status_of)
+    reply(node.registry.custody.ask(Dismiss(machine.into_inner())).await, |()| ok("dismissed"), code_of)
 }
 
-pub fn status_of(problem: &PeersProblem) -> u16 {
+pub fn code_of(problem: &PeersProblem) -> ErrorCode {
     match problem {
-        PeersProblem::NotOpen | PeersProblem::WireGuard(_) => 503,
-        PeersProblem::Older { .. } => 409,
-        PeersProblem::NotDismissed => 403,
-        PeersProblem::List(_) | PeersProblem::Future { .. } => 400,
-        PeersProblem::Record(_) => 500,
+        PeersProblem::NotOpen => ErrorCode::NodeLocked,
+        PeersProblem::WireGuard(_) => ErrorCode::Unavailable,
+        PeersProblem::Older { .. } => ErrorCode::Conflict,
+        PeersProblem::NotDismissed => ErrorCode::DismissalNeeded,
+        PeersProblem::List(_) | PeersProblem::Future { .. } => ErrorCode::BadRequest,
+        PeersProblem::Record(_) => ErrorCode::AgentFailed,
     }
 }
 
-/// Every credential of the cluster is derived from it, so it needs the signature of the owner, if there is one.
+/// Every credential of the cluster is derived from this secret, so reading it needs the signature of the
+/// owner, if there is one.
 pub async fn cluster_secret(request: HttpRequest, node: web::Data<Node>) -> HttpResponse {
     if let Some(refusal) = operator::refusal_of_anyone(&request, &node) {
         return refusal;
     }
-    reply(node.registry.custody.ask(GetClusterSecret).await, |secret| secret, |_| 503)
+    reply(node.registry.custody.ask(GetClusterSecret).await, |secret| secret, |_| ErrorCode::Unavailable)
 }
 
-/// Also while the volume is locked, when a list would be refused: nodes whose addresses changed in a power loss find each
-/// other by this. The digest in the header is enough for it, because a lie ends with the next packet of the peer.
+/// This route also works while the volume is locked, when a peer list would be refused. Nodes whose addresses
+/// changed during a power outage need it to find each other. The token's digest in the header suffices,
+/// because WireGuard corrects a false endpoint at the peer's next packet.
 pub async fn endpoints(node: web::Data<Node>, asked: web::Json<Endpoints>) -> HttpResponse {
     let asked = asked.into_inner().endpoints;
     if asked.len() > PEERS_MAX {
-        return refuse(400, format!("{} endpoints, but at most {PEERS_MAX} are allowed", asked.len()));
+        return refuse(
+            ErrorCode::BadRequest,
+            format!("{} endpoints, but at most {PEERS_MAX} are allowed", asked.len()),
+        );
     }
     let mut endpoints: Vec<(PublicKey, SocketAddr)> = Vec::with_capacity(asked.len());
     for (index, peer) in asked.iter().enumerate() {
         let (Ok(key), Ok(endpoint)) = (peer.public_key.parse(), peer.endpoint.parse()) else {
-            return refuse(400, format!("endpoints[{index}] is not a key and an IP address with a port"));
+            return refuse(
+                ErrorCode::BadRequest,
+                format!("endpoints[{index}] is not a key and an IP address with a port"),
+            );
         };
         endpoints.push((key, endpoint));
     }
-    reply(node.registry.wg.ask(Redirect(endpoints)).await, |changed| EndpointsTaken { changed }, |_| 503)
+    reply(
+        node.registry.wg.ask(Redirect(endpoints)).await,
+        |changed| EndpointsTaken { changed },
+        |_| ErrorCode::Unavailable,
+    )
 }

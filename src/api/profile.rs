@@ -1,6 +1,8 @@
-//! `GET /v1/agent/profile?service=NAME`: the release's profile of a service, with all that a revision is judged by.
+//! `GET /v1/agent/profile?service=NAME`: a service's profile in the running release, with everything that is
+//! needed to validate a revision of it.
 
 use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use serde::Deserialize;
 
 use super::{Node, refuse};
@@ -13,6 +15,9 @@ pub struct Query {
 pub async fn profile(node: web::Data<Node>, query: web::Query<Query>) -> HttpResponse {
     match node.registry.facts.release_profile(&query.service) {
         Some(profile) => HttpResponse::Ok().json(&*profile),
-        None => refuse(404, format!("this node's release has no valid profile for {:.40?}", query.service)),
+        None => refuse(
+            ErrorCode::UnknownService,
+            format!("this node's release has no valid profile for {:.40?}", query.service),
+        ),
     }
 }

@@ -1,8 +1,10 @@
-//! `GET /v1/agent/refusals?service=NAME`: system calls that profiles did not allow, with the deciding line and a
-//! ready patch. Names come from a closed list; what is in the ledger is bounded there.
+//! `GET /v1/agent/refusals?service=NAME`: the system calls that profiles denied, each with the rule that
+//! decided and a patch that would allow it. Only known service names are accepted, and the ledger bounds the
+//! size of the response.
 
 use actix_web::{HttpResponse, web};
 use orama_protocol::empty_is_absent;
+use orama_protocol::errors::ErrorCode;
 use serde::Deserialize;
 
 use super::{Node, known_service, refuse, refuse_name};
@@ -21,9 +23,9 @@ pub async fn refusals(node: web::Data<Node>, query: web::Query<Query>) -> HttpRe
         Some(_) => return refuse_name(&node),
     };
     let book = node.registry.facts.refusals().clone();
-    // Milliseconds of text when the ledger is full: not on the thread that serves everybody.
+    // Rendering a full ledger takes milliseconds, so it must not block the API's only worker thread.
     match orama_runtime::blocking(move || book.read(service.as_deref())).await {
         Ok(answer) => HttpResponse::Ok().json(answer),
-        Err(error) => refuse(503, error.to_string()),
+        Err(error) => refuse(ErrorCode::Unavailable, error.to_string()),
     }
 }

@@ -1,7 +1,8 @@
-//! `GET /v1/agent/replicas`: every replica of every Raft service, as this node finds them now. `POST /v1/agent/replicas/compare`:
-//! starts a comparison. Recoveries and rebuilds arrive as statements.
+//! `GET /v1/agent/replicas`: every replica of every Raft service, as this node finds them now.
+//! `POST /v1/agent/replicas/compare`: starts a comparison. Recoveries and rebuilds arrive as statements.
 
 use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 
 use super::{Node, done, refuse};
 
@@ -12,6 +13,6 @@ pub async fn survey(node: web::Data<Node>) -> HttpResponse {
 pub async fn compare(node: web::Data<Node>) -> HttpResponse {
     match node.common.compare().await {
         Ok(()) => done("comparing"),
-        Err(why) => refuse(503, why),
+        Err(why) => refuse(ErrorCode::Unavailable, why),
     }
 }

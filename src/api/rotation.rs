@@ -1,12 +1,14 @@
-//! `GET` and `POST /v1/agent/grant`: the node's key, and secrets sealed to it. `POST /v1/agent/rotation`: the switch to them.
+//! `GET /v1/agent/grant` serves the node's key, and `POST` takes new secrets that are sealed to it.
+//! `POST /v1/agent/rotation` switches the node to those secrets.
 
 use actix_web::{HttpResponse, web};
 use orama_actors::describe;
 use orama_actors::secrets::{self, SecretsError};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::rotation::{Commit, Grant};
 use serde::{Deserialize, Serialize};
 
-use super::{Node, ok, refuse};
+use super::{Node, code_of_status, ok, refuse};
 
 #[derive(Deserialize)]
 pub struct RequestQuery {
@@ -16,7 +18,7 @@ pub struct RequestQuery {
 pub async fn request(node: web::Data<Node>, query: web::Query<RequestQuery>) -> HttpResponse {
     // A `+` of base64 that was not escaped arrives as a space.
     let Ok(reader) = query.challenge.replace(' ', "+").parse() else {
-        return refuse(400, "challenge must be a WireGuard public key in base64");
+        return refuse(ErrorCode::BadRequest, "challenge must be a WireGuard public key in base64");
     };
     answer(secrets::request(&node.registry.facts, reader).await)
 }
@@ -34,7 +36,12 @@ fn answer(result: Result<impl Serialize, SecretsError>) -> HttpResponse {
         Ok(body) => HttpResponse::Ok().json(body),
         Err(error) => {
             tracing::warn!("{}", describe(&error));
-            refuse(error.status(), describe(&error))
+            let code = match error {
+                SecretsError::Locked => ErrorCode::NodeLocked,
+                SecretsError::NotFinalized => ErrorCode::NotFinalized,
+                _ => code_of_status(error.status()),
+            };
+            refuse(code, describe(&error))
         }
     }
 }

@@ -1,15 +1,17 @@
-//! `POST /v1/agent/statement`: one of the owner's statements. `GET /v1/agent/statements`: what this node has accepted.
+//! `POST /v1/agent/statement`: one of the owner's statements.
+//! `GET /v1/agent/statements`: what this node has accepted.
 //! `POST /v1/agent/finalize`: a step of finalizing the release.
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::boot::GetStatus;
 use orama_actors::describe;
 use orama_actors::statements::Taken;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
 use orama_protocol::statement::OwnerStatement;
 use serde::Deserialize;
 
-use super::{Node, done, refuse};
+use super::{Node, code_of_status, done, refuse};
 
 pub async fn accept(node: web::Data<Node>, statement: web::Json<OwnerStatement>) -> HttpResponse {
     match node.registry.facts.statements().accept(statement.into_inner()).await {
@@ -17,7 +19,9 @@ pub async fn accept(node: web::Data<Node>, statement: web::Json<OwnerStatement>)
         Ok(Taken::Known) => done("known"),
         Err(error) => {
             tracing::warn!("{}", describe(&error));
-            refuse(error.status(), describe(&error))
+            let code =
+                ErrorCode::of_statement(error.status()).unwrap_or_else(|| code_of_status(error.status()));
+            refuse(code, describe(&error))
         }
     }
 }
@@ -32,7 +36,7 @@ pub async fn list(request: HttpRequest, node: web::Data<Node>, query: web::Query
     let facts = &node.registry.facts;
     let mut report = match facts.statements().report(query.full).await {
         Ok(report) => report,
-        Err(error) => return refuse(error.status(), describe(&error)),
+        Err(error) => return refuse(code_of_status(error.status()), describe(&error)),
     };
     // A node file is kept outside the cluster, and may be stolen without the wallet.
     if super::operator::is_from_file(&request, &node) {
@@ -53,7 +57,9 @@ pub async fn list(request: HttpRequest, node: web::Data<Node>, query: web::Query
 pub async fn finalize(node: web::Data<Node>, command: web::Json<FinalizeCommand>) -> HttpResponse {
     match node.registry.facts.statements().finalize(command.into_inner()).await {
         Ok(Ok(())) => done("done"),
-        Ok(Err(error)) => refuse(error.status(), describe(&error)),
-        Err(why) => refuse(503, format!("cannot finalize the release: {why}; see the agent's log")),
+        Ok(Err(error)) => refuse(code_of_status(error.status()), describe(&error)),
+        Err(why) => {
+            refuse(ErrorCode::Unavailable, format!("cannot finalize the release: {why}; see the agent's log"))
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! `GET /v1/agent/status` and `GET /v1/agent/health`: the boot actor's view, and what the machine says of itself.
+//! `GET /v1/agent/status` and `GET /v1/agent/health`: the boot actor's view, with the machine's own figures.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -29,7 +29,7 @@ pub struct Last {
 }
 
 impl Last {
-    /// After a command, so that the next status shows its effect.
+    /// Discards the cached status after a command, so that the next one shows its effect.
     pub fn outdate(&self) {
         self.outdated.store(true, Ordering::Relaxed);
     }

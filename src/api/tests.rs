@@ -60,10 +60,13 @@ async fn call(
     let response = test::call_service(&app, request.to_request()).await;
     let status = response.status();
     let body = test::read_body(response).await;
-    (
-        status,
-        serde_json::from_slice(&body).unwrap_or_else(|error| panic!("{method} {path}: {error}: {body:?}")),
-    )
+    let body: serde_json::Value =
+        serde_json::from_slice(&body).unwrap_or_else(|error| panic!("{method} {path}: {error}: {body:?}"));
+    if !status.is_success() {
+        let code = ErrorCode::ALL.iter().find(|code| body["code"] == code.name());
+        assert_eq!(code.map(|code| code.status()), Some(status.as_u16()), "{method} {path}: {body}");
+    }
+    (status, body)
 }
 
 #[actix_web::test]
@@ -237,7 +240,7 @@ async fn before_the_volume_is_open_nothing_can_be_changed() {
         let body = format!(r#"{{"action":"{action}"}}"#);
         check(&node, "POST", "/v1/agent/command", &body, 503, "volume is not open").await;
     }
-    // It has a power button, too.
+    // A locked node may be switched off, as its power button would allow too.
     for action in ["reboot", "poweroff"] {
         let body = format!(r#"{{"action":"{action}"}}"#);
         check(&node, "POST", "/v1/agent/command", &body, 503, "the actor is not running").await;
@@ -253,7 +256,7 @@ async fn lists_of_peers_are_bounded_and_need_an_open_volume() {
     check(&node, "PUT", peers, r#"{"peers":[]}"#, 400, "missing field `revision`").await;
     check(&node, "PUT", peers, r#"{"revision":-1,"peers":[]}"#, 400, "not the JSON").await;
     check(&node, "PUT", peers, list, 503, "not running").await;
-    // Larger than other bodies may be, and not too large.
+    // This body exceeds the general limit, but not the limit of its route.
     let filled = format!("{}{list}", " ".repeat(2 * BODY_LIMIT_BYTES));
     check(&node, "PUT", peers, &filled, 503, "not running").await;
     let huge = format!("{}{list}", " ".repeat(orama_protocol::BODY_LIMIT_BYTES));
@@ -324,7 +327,7 @@ async fn a_locked_node_takes_endpoints_and_nothing_else_of_its_peers() {
     let key = STANDARD.encode([1; 32]);
     let endpoint = |key: &str, endpoint: &str| format!(r#"{{"public_key":"{key}","endpoint":"{endpoint}"}}"#);
     let good = endpoint(&key, "203.0.113.7:51820");
-    // As far as the actor, which is not there in this test.
+    // The request reaches the actor, which does not run in this test.
     check(&node, "PUT", path, &format!(r#"{{"endpoints":[{good}]}}"#), 503, "not running").await;
     for bad in [endpoint("x", "203.0.113.7:51820"), endpoint(&key, "example.org:51820")] {
         check(&node, "PUT", path, &format!(r#"{{"endpoints":[{good},{bad}]}}"#), 400, "endpoints[1]").await;
@@ -348,7 +351,7 @@ async fn the_owner_alone_powers_off_and_forces_a_release_and_for_one_boot() {
             (&owner, Order { boot: "the last", ..right }, 403),
             (&owner, Order { node: "another", ..right }, 403),
             (&owner, Order { deed: Deed::Install("3"), ..right }, 403),
-            // As far as the actor, which is not there in this test.
+            // The request reaches the actor, which does not run in this test.
             (&owner, right, 503),
         ] {
             let body = format!(r#"{{{fields},"signature":"{}"}}"#, wallet.sign(&order.to_string()));

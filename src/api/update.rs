@@ -1,7 +1,9 @@
 //! `POST /v1/agent/update` and `/v1/agent/rollback`: commands that control OS updates.
 
 use actix_web::{HttpResponse, web};
+use orama_actors::lifecycle::machine::Phase;
 use orama_actors::update::{GetUpdate, Order, OrderRefused, RollBack, RollbackRefused};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
 
@@ -15,7 +17,10 @@ pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> Ht
     let plain =
         |text: &String| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".~^-+".contains(&byte));
     if version.as_ref().is_some_and(|version| version.len() > VERSION_LIMIT || !plain(version)) {
-        return refuse(400, "a version has at most 64 letters, digits and the characters . ~ ^ - +");
+        return refuse(
+            ErrorCode::BadRequest,
+            "a version has at most 64 letters, digits and the characters . ~ ^ - +",
+        );
     }
     if let (UpdateOrder::Check, Some(version)) = (order, &version)
         && let Some(refusal) = node.refuse_unsigned(Deed::Install(version), signature.as_deref())
@@ -28,9 +33,9 @@ pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> Ht
             node.registry.update.ask(GetUpdate).await.map_or_else(unavailable, |it| done(it.state.name()))
         }
         Ok(Err(error @ (OrderRefused::Denied(_) | OrderRefused::NotNow(_) | OrderRefused::NoSigner))) => {
-            refuse(409, error.to_string())
+            refuse(ErrorCode::Conflict, error.to_string())
         }
-        Ok(Err(error @ OrderRefused::NotOpen)) => refuse(503, error.to_string()),
+        Ok(Err(error @ OrderRefused::NotOpen)) => refuse(ErrorCode::NodeLocked, error.to_string()),
         Err(error) => unavailable(error),
     }
 }
@@ -39,8 +44,49 @@ pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> Ht
 pub async fn rollback(node: web::Data<Node>) -> HttpResponse {
     match node.registry.update.ask(RollBack).await {
         Ok(Ok(version)) => done(&version),
-        Ok(Err(error @ RollbackRefused::Unauthorized)) => refuse(403, error.to_string()),
-        Ok(Err(error)) => refuse(409, error.to_string()),
+        Ok(Err(error)) => {
+            let (code, message) = explain_rollback(&error, node.registry.facts.node().phase);
+            refuse(code, message)
+        }
         Err(error) => unavailable(error),
+    }
+}
+
+/// Only an unlocked node gets this far. If the update actor is not open although the node is running, it
+/// manages no slots at all, and its advice to unlock the node would be wrong.
+fn explain_rollback(error: &RollbackRefused, phase: Phase) -> (ErrorCode, String) {
+    let code = match error {
+        RollbackRefused::NotOpen if phase == Phase::Running => {
+            let message = "the node has no other release to boot, because its updates are disabled: its image \
+                           trusts no release signer, or its update state is unreadable";
+            return (ErrorCode::NoRollbackTarget, message.into());
+        }
+        RollbackRefused::NotOpen => {
+            return (ErrorCode::NodeNotRunning, format!("the node is {}, not running", phase.name()));
+        }
+        RollbackRefused::Unauthorized => ErrorCode::Forbidden,
+        RollbackRefused::Finalized(_) | RollbackRefused::NoTarget(_) => ErrorCode::NoRollbackTarget,
+        RollbackRefused::OtherRelease { .. }
+        | RollbackRefused::Resharing
+        | RollbackRefused::Denied(_)
+        | RollbackRefused::Write(_) => ErrorCode::Conflict,
+    };
+    (code, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_running_node_without_another_slot_is_not_told_to_unlock() {
+        for (phase, expected) in [
+            (Phase::Running, ErrorCode::NoRollbackTarget),
+            (Phase::StartingServices, ErrorCode::NodeNotRunning),
+        ] {
+            let (code, message) = explain_rollback(&RollbackRefused::NotOpen, phase);
+            assert_eq!(code, expected);
+            assert!(!message.contains("unlock") && !code.next_step().contains("unlock"), "{message}");
+        }
     }
 }

@@ -133,6 +133,8 @@ pub fn failure(error: CallError, doing: &str) -> Failure {
             Exit::Unreachable,
             "check that the node is up and that its UDP port is reachable from here; WireGuard cannot use a proxy",
         ),
+        // The steps of the general codes assume a gateway, and this request went to the node itself.
+        CallError::Status { code, .. } if !code.is_general() => (code.exit(), code.next_step()),
         CallError::Status { status: 401 | 403, .. } => {
             (Exit::Unauthorized, "check that this is the owner's wallet and the right node file")
         }

@@ -18,8 +18,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use orama_protocol::backup::{
     BACKUP_PATH, Backup, BackupRequest, CERTIFICATE_FILE, CONFIG_FILE, Cell, DUMP_FILE, Dump, KEY_FILE,
-    RESTORE_PATH, RESTORED_BEFORE,
+    RESTORE_PATH,
 };
+use orama_protocol::errors::ErrorCode;
 use orama_wallet::archive::{Files, seal_for};
 use orama_wallet::owner::Owner;
 use serde_json::json;
@@ -249,11 +250,7 @@ fn fill_registry(gateway: &Gateway, dump: &Dump) -> Result<bool, Failure> {
         let _best_effort = mark.map(std::fs::remove_file);
     }
     match sent {
-        Err(CallError::Status { status: 409, error, .. })
-            if is_second_run && error.ends_with(RESTORED_BEFORE) =>
-        {
-            Ok(false)
-        }
+        Err(CallError::Status { code: ErrorCode::AlreadyRestored, .. }) if is_second_run => Ok(false),
         sent => sent.map(|_| true).map_err(|error| error.into_failure("cannot restore the registry")),
     }
 }

@@ -2,18 +2,10 @@
 
 use std::fmt;
 
-/// Exit codes, as `orama --help` lists them. clap itself exits with 2 on a usage error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    Failed = 1,
-    Usage = 2,
-    Unreachable = 3,
-    Unauthorized = 4,
-    NotFound = 5,
-    Unfinished = 6,
-}
+use orama_protocol::errors::ErrorCode;
+pub use orama_protocol::errors::Exit;
 
-/// The part of `orama --help` that explains [`Exit`].
+/// The part of `orama --help` that explains [`Exit`]. clap itself exits with 2 on a usage error.
 pub const EXIT_CODES_HELP: &str = "\
 Exit codes:
   0  success
@@ -28,6 +20,8 @@ Exit codes:
 #[derive(Debug)]
 pub struct Failure {
     pub exit: Exit,
+    /// Why a server refused, if one did. Callers decide by this, never by the message.
+    pub code: Option<ErrorCode>,
     /// The server answered 503: the same request may work in a moment.
     pub is_unavailable: bool,
     /// Set if no server answered, so that the nodes can be asked why.
@@ -46,7 +40,7 @@ pub struct NoGateway {
 
 impl Failure {
     pub fn new(exit: Exit, what: impl Into<String>) -> Self {
-        Self { exit, is_unavailable: false, no_gateway: None, what: what.into(), next: None }
+        Self { exit, code: None, is_unavailable: false, no_gateway: None, what: what.into(), next: None }
     }
 
     /// A failure whose text is the error and its causes.
@@ -58,6 +52,10 @@ impl Failure {
     pub fn next(mut self, next: impl Into<String>) -> Self {
         (self.next, self.no_gateway) = (Some(next.into()), None);
         self
+    }
+
+    pub fn with_code(self, code: ErrorCode) -> Self {
+        Self { code: Some(code), ..self }
     }
 
     /// Adds a step after the one that it may have.
@@ -72,7 +70,12 @@ impl Failure {
     }
 
     pub fn to_json(&self) -> serde_json::Value {
-        serde_json::json!({ "error": self.what, "next": self.next, "exit_code": self.exit as u8 })
+        let mut json =
+            serde_json::json!({ "error": self.what, "next": self.next, "exit_code": self.exit as u8 });
+        if let Some(code) = self.code {
+            json["code"] = code.name().into();
+        }
+        json
     }
 }
 

@@ -15,11 +15,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use orama_protocol::backup::{BACKUP_PATH, DUMP_LIMIT_BYTES};
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::gateway::CLUSTER_PATH;
-use orama_protocol::retry::{OUTAGE_LIMIT, UNAVAILABLE_CODE};
+use orama_protocol::retry::OUTAGE_LIMIT;
 use orama_protocol::{BODY_LIMIT_BYTES, Redacted};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 use ureq::config::ConfigBuilder;
 use ureq::http::{HeaderValue, Response};
@@ -254,28 +256,31 @@ impl Client {
         body.map_err(|error| CallError::of(self.url(path), error))
     }
 
-    /// The response if it is a success, and whether it is a 503 with [`UNAVAILABLE_CODE`].
-    fn accept(&self, path: &str, sent: Sent) -> (Result<Response<Body>, CallError>, bool) {
+    /// Returns the response if it is a success, and otherwise the refusal in it.
+    fn accept(&self, path: &str, sent: Sent) -> Result<Response<Body>, CallError> {
         let url = self.url(path);
         let response = match sent {
             Ok(response) if !response.status().is_success() => response,
-            other => return (other.map_err(|error| CallError::of(url, error)), false),
+            other => return other.map_err(|error| CallError::of(url, error)),
         };
         let status = response.status().as_u16();
-        let problem: serde_json::Value = match self.body(path, response) {
-            Ok(body) => serde_json::from_slice(&body).unwrap_or_default(),
-            Err(error) => return (Err(error), false),
-        };
-        let error = match (status, problem["error"].as_str()) {
-            (407, _) => {
+        let mut fields: Map<String, Value> =
+            serde_json::from_slice(&self.body(path, response)?).unwrap_or_default();
+        let no_reason = match status {
+            407 => {
                 let what = format!("cannot reach {url}: the proxy answered 407, authentication required");
-                return (Err(CallError::Proxy(what)), false);
+                return Err(CallError::Proxy(what));
             }
-            (_, Some(error)) => text::printable(error, 500),
-            (300..400, None) => "a redirect, which is not followed".to_owned(),
-            (_, None) => "no reason given".to_owned(),
+            300..400 => "a redirect, which is not followed",
+            _ => "no reason given",
         };
-        (Err(CallError::Status { url, status, error }), status == 503 && problem["code"] == UNAVAILABLE_CODE)
+        // A code counts even without a message.
+        fields.entry("error").or_insert_with(|| no_reason.into());
+        let (code, error) = match serde_json::from_value::<ErrorResponse>(fields.into()) {
+            Ok(refusal) => (refusal.code(status), text::printable(&refusal.error, 500)),
+            Err(_) => (ErrorCode::of_status(status), no_reason.to_owned()),
+        };
+        Err(CallError::Status { url, status, code, error })
     }
 }
 

@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use orama_protocol::rotate::{ROTATION_PATH, RotationState, STILL_VOTES};
+use orama_protocol::errors::ErrorCode;
+use orama_protocol::rotate::{ROTATION_PATH, RotationState};
 use serde::Serialize;
 
 use self::access::Access;
@@ -120,7 +121,7 @@ pub fn now(
     let access = cluster.resume_or(WAIT_SECONDS, output, || {
         loop {
             match Plan::make(&cluster.gateway, Some(former)) {
-                Err(failure) if failure.what().contains(STILL_VOTES) && wait.again(&step) => {}
+                Err(failure) if failure.code == Some(ErrorCode::VotersRemain) && wait.again(&step) => {}
                 plan => return cluster.begin(&plan?, wallet, output),
             }
         }

@@ -4,6 +4,7 @@
 use std::cell::OnceCell;
 
 use orama_config::statement::{Authority, BodyError, draft};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::statement::{
     AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body, ClusterStatements, Delivery, NodeStatements,
     OwnerStatement, STATEMENT_PATH, STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
@@ -124,8 +125,9 @@ pub fn send(gateway: &Gateway, statement: &OwnerStatement) -> Result<Delivery, F
     let answer =
         gateway.post(STATEMENT_PATH, statement).and_then(|body| gateway::decode(STATEMENT_PATH, &body));
     answer.map_err(|error| match error {
-        CallError::Status { status: 409, .. } => {
-            error.with_next(&doing, Exit::Failed, "another operator was quicker; run the command again")
+        // Released gateways do not say which conflict it is.
+        CallError::Status { code: ErrorCode::Conflict, .. } => {
+            error.with_next(&doing, Exit::Failed, ErrorCode::StatementOutdated.next_step())
         }
         CallError::Status { status: 400, .. } => {
             error.with_next(&doing, Exit::Failed, "check that the cluster's release is as new as this CLI")

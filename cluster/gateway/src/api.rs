@@ -47,10 +47,10 @@ mod update;
 
 use std::sync::LazyLock;
 
-use actix_web::http::StatusCode;
 use actix_web::http::header::{ALLOW, HeaderValue};
 use actix_web::middleware::{DefaultHeaders, from_fn};
 use actix_web::{HttpResponse, ResponseError, web};
+use orama_protocol::errors::ErrorCode;
 
 pub use access::Access;
 pub(crate) use degraded::{Fallback, dispatch};
@@ -110,11 +110,11 @@ pub fn local(config: &mut web::ServiceConfig) {
 }
 
 async fn unknown_path() -> Result<HttpResponse, ApiError> {
-    Err(ApiError::new(StatusCode::NOT_FOUND, "there is nothing at this path"))
+    Err(ApiError::coded(ErrorCode::UnknownPath, "there is nothing at this path"))
 }
 
 async fn wrong_method(allowed: String) -> HttpResponse {
-    let error = ApiError::new(StatusCode::METHOD_NOT_ALLOWED, format!("this path takes {allowed} only"));
+    let error = ApiError::coded(ErrorCode::MethodNotAllowed, format!("this path takes {allowed} only"));
     let mut response = error.error_response();
     if let Ok(allowed) = HeaderValue::from_str(&allowed) {
         response.headers_mut().insert(ALLOW, allowed);

@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orama_protocol::Redacted;
 use orama_protocol::guardian::{
-    ChallengeRequest, Deleted, FINALIZED_HEADER, Noted, Presence, PutSecret, REVOKED, SESSION_HEADER,
+    ChallengeRequest, Deleted, FINALIZED_HEADER, Noted, Presence, PutSecret, SESSION_HEADER,
     SHARE_LIMIT_BYTES, Secret, SecretList, SessionRequest, Stored,
 };
 use orama_protocol::peers::HEARD_PATH;
@@ -65,7 +65,7 @@ pub(crate) fn routes(config: &mut web::ServiceConfig) {
 pub(crate) fn require_row(request: &HttpRequest) -> Result<(), ApiError> {
     match routes::find(Port::Guardian, request.method().as_str(), request.match_info().as_str()) {
         Ok(_) => Ok(()),
-        Err(methods) if methods.is_empty() => Err(ApiError::NotFound("unknown path")),
+        Err(methods) if methods.is_empty() => Err(ApiError::UnknownPath),
         Err(methods) => Err(ApiError::MethodNotAllowed {
             method: request.method().to_string(),
             allow: methods.join(", "),
@@ -216,7 +216,7 @@ async fn authenticate(state: &State, request: &HttpRequest) -> Result<Caller, Ap
 async fn resolve(state: &State, presented: &Identity, source: IpAddr) -> Result<Identity, ApiError> {
     let (watch, identity) = (state.watch.clone(), state.watch.resolve(presented, source));
     let valid = orama_runtime::blocking(move || (!watch.is_revoked(&identity)).then_some(identity)).await?;
-    valid.ok_or_else(|| ApiError::Unauthorized(REVOKED.into()))
+    valid.ok_or(ApiError::Revoked)
 }
 
 /// The mesh address that the request comes from.

@@ -1,8 +1,8 @@
-//! What a failed request is answered with: `{"error": "..."}` and the status that PROTOCOL lists.
+//! The response to a failed request: `{"error": "...", "code": "..."}`, with the status of that code.
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, ResponseError};
-use orama_protocol::ErrorBody;
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::guardian::REVOKED;
 
 use crate::auth::{SessionError, TokenError};
@@ -16,8 +16,14 @@ pub(crate) enum ApiError {
     BadRequest(String),
     #[error("{0}")]
     Unauthorized(String),
-    #[error("{0}")]
-    NotFound(&'static str),
+    #[error("{REVOKED}")]
+    Revoked,
+    #[error("unknown path")]
+    UnknownPath,
+    #[error("no such secret")]
+    UnknownSecret,
+    #[error("no such owner has keys here")]
+    UnknownOwner,
     #[error("{method} is not allowed on this path")]
     MethodNotAllowed { method: String, allow: String },
     #[error("more than {limit} requests in 60 s, try again in {seconds} s")]
@@ -28,19 +34,32 @@ pub(crate) enum ApiError {
     Conflict(String),
     #[error("{0}")]
     Internal(String),
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl ApiError {
+    fn code(&self) -> ErrorCode {
+        match self {
+            ApiError::BadRequest(_) => ErrorCode::BadRequest,
+            ApiError::Unauthorized(_) => ErrorCode::Unauthorized,
+            ApiError::Revoked => ErrorCode::Revoked,
+            ApiError::UnknownPath => ErrorCode::UnknownPath,
+            ApiError::UnknownSecret => ErrorCode::UnknownSecret,
+            ApiError::UnknownOwner => ErrorCode::UnknownNode,
+            ApiError::MethodNotAllowed { .. } => ErrorCode::MethodNotAllowed,
+            ApiError::TooManyRequests { .. } => ErrorCode::TooManyRequests,
+            ApiError::HeldDown(_) => ErrorCode::HeldDown,
+            ApiError::Conflict(_) => ErrorCode::Conflict,
+            ApiError::Internal(_) => ErrorCode::Internal,
+            ApiError::Unavailable(_) => ErrorCode::Unavailable,
+        }
+    }
 }
 
 impl ResponseError for ApiError {
     fn status_code(&self) -> StatusCode {
-        match self {
-            ApiError::BadRequest(_) => StatusCode::BAD_REQUEST,
-            ApiError::Unauthorized(_) => StatusCode::UNAUTHORIZED,
-            ApiError::NotFound(_) => StatusCode::NOT_FOUND,
-            ApiError::MethodNotAllowed { .. } => StatusCode::METHOD_NOT_ALLOWED,
-            ApiError::TooManyRequests { .. } | ApiError::HeldDown(_) => StatusCode::TOO_MANY_REQUESTS,
-            ApiError::Conflict(_) => StatusCode::CONFLICT,
-            ApiError::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
-        }
+        StatusCode::from_u16(self.code().status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
     }
 
     fn error_response(&self) -> HttpResponse {
@@ -57,11 +76,15 @@ impl ResponseError for ApiError {
             }
             ApiError::BadRequest(_)
             | ApiError::Unauthorized(_)
-            | ApiError::NotFound(_)
+            | ApiError::Revoked
+            | ApiError::UnknownPath
+            | ApiError::UnknownSecret
+            | ApiError::UnknownOwner
             | ApiError::Conflict(_)
-            | ApiError::Internal(_) => {}
+            | ApiError::Internal(_)
+            | ApiError::Unavailable(_) => {}
         }
-        response.json(ErrorBody { error: self.to_string() })
+        response.json(ErrorResponse::new(self.code(), self.to_string()))
     }
 }
 
@@ -71,7 +94,7 @@ fn internal(error: impl std::error::Error) -> ApiError {
     ApiError::Internal(error.to_string())
 }
 
-/// No fault of anybody's: the sentence is for the client.
+/// A locked store is expected during a boot, so it is not logged as an error, and the client gets the reason.
 fn locked(why: String) -> ApiError {
     tracing::info!("refused: {why}");
     ApiError::Internal(why)
@@ -110,7 +133,7 @@ impl From<PutError> for ApiError {
 impl From<ReadError> for ApiError {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::None => ApiError::NotFound("no such secret"),
+            ReadError::None => ApiError::UnknownSecret,
             ReadError::Damaged(_) | ReadError::Io(_) | ReadError::Agent(_) => internal(error),
         }
     }
@@ -121,7 +144,7 @@ impl From<FetchError> for ApiError {
         match error {
             FetchError::Read(error) => error.into(),
             FetchError::Held(held) => ApiError::HeldDown(held),
-            FetchError::Revoked => ApiError::Unauthorized(REVOKED.into()),
+            FetchError::Revoked => ApiError::Revoked,
         }
     }
 }
@@ -129,7 +152,7 @@ impl From<FetchError> for ApiError {
 impl From<DecideError> for ApiError {
     fn from(error: DecideError) -> Self {
         match &error {
-            DecideError::Approve(ApproveError::NoOwner) => ApiError::NotFound("no such owner has keys here"),
+            DecideError::Approve(ApproveError::NoOwner) => ApiError::UnknownOwner,
             DecideError::Approve(_) | DecideError::Revoke(_) | DecideError::NotDismissed => {
                 ApiError::Conflict(error.to_string())
             }
@@ -140,7 +163,7 @@ impl From<DecideError> for ApiError {
 impl From<DeleteError> for ApiError {
     fn from(error: DeleteError) -> Self {
         match error {
-            DeleteError::None => ApiError::NotFound("no such secret"),
+            DeleteError::None => ApiError::UnknownSecret,
             DeleteError::Locked(why) => locked(why),
             DeleteError::Io(_) | DeleteError::Agent(_) => internal(error),
         }

@@ -4,7 +4,6 @@
 use std::net::IpAddr;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_protocol::ErrorBody;
 use orama_protocol::peers::key_tag;
 use orama_runtime::Tasks;
 
@@ -22,13 +21,11 @@ pub(crate) async fn health(
 ) -> Result<HttpResponse, ApiError> {
     if tasks.failing().is_some() {
         let error = "a background task keeps failing; read the guardian's log".into();
-        return Ok(HttpResponse::ServiceUnavailable().json(ErrorBody { error }));
+        return Err(ApiError::Unavailable(error));
     }
     let store = state.store.clone();
-    Ok(match orama_runtime::blocking(move || store.operator_sha256()).await? {
-        Ok(_) => HttpResponse::Ok().content_type("text/plain").body("ok"),
-        Err(error) => unavailable(&error),
-    })
+    orama_runtime::blocking(move || store.operator_sha256()).await?.map_err(|error| unavailable(&error))?;
+    Ok(HttpResponse::Ok().content_type("text/plain").body("ok"))
 }
 
 /// Only for callers on this machine, whose address is `own`: a panic's message may name other nodes.
@@ -39,7 +36,7 @@ pub(crate) async fn tasks(
 ) -> Result<HttpResponse, ApiError> {
     match request.peer_addr().map(|peer| peer.ip()) {
         Some(peer) if peer == own || peer.is_loopback() => Ok(HttpResponse::Ok().json(tasks.report())),
-        Some(_) | None => Err(ApiError::NotFound("unknown path")),
+        Some(_) | None => Err(ApiError::UnknownPath),
     }
 }
 
@@ -52,11 +49,11 @@ pub(crate) async fn heard(state: web::Data<State>, request: HttpRequest) -> Resu
             }
             Ok(HttpResponse::Ok().json(heard))
         }
-        Ok(None) => Err(ApiError::NotFound("unknown path")),
-        Err(error) => Ok(unavailable(&error)),
+        Ok(None) => Err(ApiError::UnknownPath),
+        Err(error) => Err(unavailable(&error)),
     }
 }
 
-fn unavailable(error: &AgentError) -> HttpResponse {
-    HttpResponse::ServiceUnavailable().json(ErrorBody { error: format!("cannot ask the agent: {error}") })
+fn unavailable(error: &AgentError) -> ApiError {
+    ApiError::Unavailable(format!("cannot ask the agent: {error}"))
 }

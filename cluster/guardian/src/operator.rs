@@ -72,7 +72,7 @@ async fn admit(state: &web::Data<State>, request: &HttpRequest) -> Result<(), Ap
             })
         }
     };
-    let Some(expected) = expected else { return Err(ApiError::NotFound("unknown path")) };
+    let Some(expected) = expected else { return Err(ApiError::UnknownPath) };
     let mut headers = request.headers().get_all(AUTHORIZATION);
     let (Some(header), None) = (headers.next(), headers.next()) else {
         return Err(ApiError::Unauthorized("the operator token is missing".into()));

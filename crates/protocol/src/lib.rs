@@ -15,6 +15,7 @@ pub mod delta;
 pub mod diagnosis;
 pub mod duration;
 pub mod enroll;
+pub mod errors;
 pub mod finalize;
 pub mod fleet;
 pub mod gateway;
@@ -76,7 +77,7 @@ pub fn node_id(wg_ip: std::net::Ipv4Addr) -> String {
     format!("node-{wg_ip}")
 }
 
-/// `{"error": "..."}`: the body of every failed request, on every API.
+/// `{"error": "..."}`: a failed request without its code. Servers send [`errors::ErrorResponse`].
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ErrorBody {
     /// Human-readable description of the failure.

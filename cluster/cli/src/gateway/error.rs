@@ -1,10 +1,18 @@
-//! Why an HTTP call failed, and the exit code and next step for each cause.
+//! Why an HTTP call failed, and the exit code and next step for each cause. Those of a server's refusal come
+//! from the table in `orama_protocol::errors`.
+
+use std::io::ErrorKind;
+use std::net::Ipv4Addr;
 
 use orama_protocol::BODY_LIMIT_BYTES;
-use orama_protocol::gateway::OVER_BUDGET;
+use orama_protocol::errors::ErrorCode;
+use ureq::http::Uri;
 
 use super::proxy::ProxyError;
 use crate::failure::{Exit, Failure, NoGateway};
+
+/// The first two octets of the loopback addresses at which `orama dev up` runs its gateways.
+const DEVELOPMENT_NETWORK: [u8; 2] = [127, 77];
 
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
@@ -22,7 +30,7 @@ pub enum CallError {
     #[error("{0} answered with more than {BODY_LIMIT_BYTES} bytes")]
     TooLarge(String),
     #[error("{url} answered {status}: {error}")]
-    Status { url: String, status: u16, error: String },
+    Status { url: String, status: u16, code: ErrorCode, error: String },
     #[error("the response of {url} is not understood")]
     Malformed {
         url: String,
@@ -61,15 +69,21 @@ impl CallError {
 
     /// Whether the disruption budget refused: the request may succeed once other nodes are back.
     pub fn is_over_budget(&self) -> bool {
-        matches!(self, Self::Status { status: 409, error, .. } if error.starts_with(OVER_BUDGET))
+        self.code() == Some(ErrorCode::OverBudget)
+    }
+
+    /// Why the server refused, if it did.
+    pub fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Status { status: 400.., code, .. } => Some(*code),
+            _ => None,
+        }
     }
 
     /// `doing` is the start of the message, such as "cannot sign in".
     pub fn into_failure(self, doing: &str) -> Failure {
         let (exit, next) = match &self {
-            Self::Unreachable(..) => {
-                (Exit::Unreachable, "check the address, that the host is up, and that no firewall blocks it")
-            }
+            Self::Unreachable(url, error) => (Exit::Unreachable, after_no_connection(url, error)),
             Self::Proxy(_) => (
                 Exit::Unreachable,
                 "check the proxy and the address, or list the host in no_proxy to connect directly",
@@ -87,10 +101,8 @@ impl CallError {
                 (Exit::Failed, "check that this is an Orama gateway of a compatible version")
             }
             Self::Ambiguous(_) => (Exit::Usage, "select one of them; nothing was changed"),
-            _ if self.is_over_budget() => {
-                (Exit::Failed, "see `orama status`; --force overrides the budget, at the risk of an outage")
-            }
-            Self::Status { status, error, .. } => after_status(*status, error),
+            Self::Status { status: ..400, .. } => (Exit::Failed, "check the gateway's URL"),
+            Self::Status { code, .. } => (code.exit(), code.next_step()),
         };
         let mut failure = self.with_next(doing, exit, next);
         let is_untrusted = matches!(self, Self::Untrusted(..));
@@ -102,35 +114,23 @@ impl CallError {
 
     pub fn with_next(&self, doing: &str, exit: Exit, next: &str) -> Failure {
         let mut failure = Failure::new(exit, format!("{doing}: {}", orama_failure::chain(self))).next(next);
+        failure.code = self.code();
         failure.is_unavailable = matches!(self, Self::Status { status: 503, .. });
         failure
     }
 }
 
-/// A refusal names its own cause; only a failure of the gateway has details in its log.
-fn after_status(status: u16, error: &str) -> (Exit, &'static str) {
-    match status {
-        300..=399 => (Exit::Failed, "check the gateway's URL"),
-        401 => (
-            Exit::Unauthorized,
-            "check that the credential is for this cluster and has not expired; `orama login` renews a sign-in",
-        ),
-        403 => (Exit::Unauthorized, "use a credential or wallet that is allowed to do this"),
-        404 if error.contains("node") => (Exit::NotFound, "`orama status` lists the nodes and their ids"),
-        404 => {
-            (Exit::NotFound, "check the name; if it is right, the gateway may be too old for this command")
+/// A host that refuses a connection is up and reachable, so a firewall is an unlikely cause.
+fn after_no_connection(url: &str, error: &ureq::Error) -> &'static str {
+    let is_refused = matches!(error, ureq::Error::Io(error) if error.kind() == ErrorKind::ConnectionRefused);
+    let host = url.parse::<Uri>().ok().and_then(|url| url.host()?.parse::<Ipv4Addr>().ok());
+    match host {
+        _ if !is_refused => "check the address, that the host is up, and that no firewall blocks it",
+        Some(host) if host.octets().starts_with(&DEVELOPMENT_NETWORK) => {
+            "the development cluster is not running: start it with `orama dev up --detach`, or select another \
+             cluster with `orama env use NAME`"
         }
-        429 => (Exit::Failed, "wait a minute, then try again"),
-        502 | 504 => (
-            Exit::Unreachable,
-            "check at its provider that the node is on, at the public address in `orama monitor report`; see docs/runbooks/node-unreachable.md",
-        ),
-        503 => (Exit::Failed, "see `orama status`, and try again"),
-        500.. => (
-            Exit::Failed,
-            "read the gateway's log: `orama node logs --all --service gateway`, or on an external gateway's host",
-        ),
-        _ => (Exit::Failed, "correct what the message names, then run the command again"),
+        _ => "nothing listens there: check the address and the port, and that the server is running",
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Mutex, Once, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER};
 use orama_protocol::retry::{self, KEY_HEADER, OUTAGE_LIMIT};
 use ureq::Body;
@@ -47,7 +48,7 @@ impl Client {
         read: impl Fn(Response<Body>) -> Result<T, CallError>,
     ) -> Result<T, CallError> {
         static WARNED: Once = Once::new();
-        let Some(patience) = self.patience else { return self.accept(path, send(&[])).0.and_then(read) };
+        let Some(patience) = self.patience else { return self.accept(path, send(&[])).and_then(read) };
         // Other callers show their own progress, or own the screen.
         let is_patient = patience > BRIEF_PATIENCE;
         let headers =
@@ -58,8 +59,9 @@ impl Client {
             let (sent, was_sent) =
                 route::track_sending(|| if is_patient { with_progress(attempt) } else { attempt() });
             let (degraded, pause) = sent.as_ref().map_or((None, None), |it| (degraded(it), retry_after(it)));
-            let (response, has_code) = self.accept(path, sent);
-            let answer = response.and_then(&read);
+            let answer = self.accept(path, sent).and_then(&read);
+            let has_no_leader =
+                matches!(answer, Err(CallError::Status { code: ErrorCode::RegistryUnavailable, .. }));
             let is_lost = answer.as_ref().is_err_and(is_connection_error);
             // A TLS handshake proves the address as well as a response does.
             if was_sent && (!is_lost || self.base.starts_with("https:")) {
@@ -78,12 +80,12 @@ impl Client {
                     self.has_reached.load(Ordering::Relaxed).then_some("waiting for a gateway to come back")
                 }
                 // An older gateway sends only the header.
-                Err(CallError::Status { status: 503, .. }) if has_code || degraded.is_some() => {
+                Err(CallError::Status { status: 503, .. }) if has_no_leader || degraded.is_some() => {
                     Some("waiting for the cluster to elect a leader")
                 }
                 _ => None,
             };
-            let may_be_cut_off = has_code || (degraded.is_some() && (is_read || step.is_some()));
+            let may_be_cut_off = has_no_leader || (degraded.is_some() && (is_read || step.is_some()));
             if may_be_cut_off && (is_first || !wait.is_over()) && self.switch_gateway() {
                 continue;
             }

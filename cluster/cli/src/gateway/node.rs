@@ -42,7 +42,7 @@ impl NodeClient {
         let request =
             with_headers(client.agent.get(format!("{}{path}", client.base)), self.token.as_ref(), &[]);
         let sent = request.config().timeout_global(Some(limit)).build().call();
-        client.body(path, client.accept(path, sent).0?)
+        client.body(path, client.accept(path, sent)?)
     }
 
     pub fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {

@@ -34,7 +34,7 @@ impl Gateway {
         let sent =
             request.content_type("application/octet-stream").send(ureq::SendBody::from_reader(content));
         let path = path.split('?').next().unwrap_or(path);
-        client.body(path, client.accept(path, sent).0?).map(drop)
+        client.body(path, client.accept(path, sent)?).map(drop)
     }
 
     /// Repeated like any request until the stream begins.

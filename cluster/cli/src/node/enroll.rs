@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use orama_protocol::Redacted;
 use orama_protocol::enroll::EnrollResponse;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::states::RecoveryState;
 
 use self::resume::Joined;
@@ -155,7 +156,7 @@ impl<'a> Enrollment<'a> {
             }
         };
         match self.join_with(invite) {
-            Err(failure) if failure.exit == Exit::Unauthorized && failure.what().contains("the invite") => {
+            Err(failure) if failure.code == Some(ErrorCode::InviteUnusable) => {
                 file.map(remove_file).transpose()?;
                 Err(failure.next("run the same command again, which creates a new invite"))
             }

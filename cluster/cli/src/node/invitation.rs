@@ -5,6 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use orama_mesh::PrivateKey;
 use orama_protocol::Redacted;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::InviteResponse;
 use orama_protocol::invite::{INVITE_TERMS_PATH, InviteTerms, SIGNED_INVITE_PATH, SignedInviteRequest};
 use orama_wallet::SecretKey;
@@ -177,6 +178,7 @@ impl Invitation {
             Exit::Unauthorized,
             format!("cannot enroll the node: the invite expired at {until}"),
         )
+        .with_code(ErrorCode::InviteUnusable)
         .next("ask the cluster's owner for a new one"))
     }
 

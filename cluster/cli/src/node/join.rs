@@ -1,6 +1,7 @@
 //! `orama node enroll`: takes its addresses one after another, with one opening of the wallet. With `--genesis` the first
 //! begins the cluster that the others join.
 
+use orama_protocol::errors::ErrorCode;
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
@@ -67,7 +68,7 @@ fn for_machine(
 
 /// A node whose clock is wrong refuses a good signature as expired, or as valid for too long.
 fn explain_clock(failure: Failure) -> Failure {
-    if !failure.what().contains("this node's clock says") {
+    if ErrorCode::of_enrollment_failure(failure.what()) != ErrorCode::ClockMismatch {
         return failure;
     }
     failure.next(format!(

@@ -5,6 +5,7 @@ pub(super) mod preview;
 use std::cell::OnceCell;
 use std::time::Duration;
 
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{FleetReport, LeaveProgress, LeaveRequest, LeaveResponse};
 use orama_protocol::states::{NodePhase, NodeRole};
 use serde_json::Value;
@@ -273,13 +274,18 @@ pub(super) fn id_or_former(node: &Node, gateway: &Gateway) -> Result<String, Fai
 
 /// Explains a refusal that protects the keys of other nodes. `forced` is what `--force` would do to other nodes.
 pub fn refused(error: CallError, doing: &str, forced: &str) -> Failure {
-    let guarded =
-        matches!(&error, CallError::Status { status: 409, error, .. } if error.contains("guardian"));
     let failure = error.into_failure(doing);
-    if guarded {
-        failure.next(format!("bring the missing nodes back and try again; with --force {forced}"))
-    } else {
-        failure
+    match failure.code {
+        Some(code @ ErrorCode::KeysAtRisk) => {
+            failure.next(format!("{}; with --force {forced}", code.next_step()))
+        }
+        Some(ErrorCode::OverBudget) => {
+            failure.next(format!(
+            "see `orama status`, and try again when the budget allows it; --force overrides the budget, at the \
+             risk of an outage, and {forced}"
+        ))
+        }
+        _ => failure,
     }
 }
 

@@ -13,7 +13,6 @@ use orama_protocol::logs::GREP_LIMIT_BYTES;
 use serde_json::json;
 
 use self::reader::{Batch, Reader};
-use super::manage::no_such_service;
 use super::service_name;
 use super::several::Nodes;
 use crate::failure::Failure;

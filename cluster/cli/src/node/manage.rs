@@ -72,15 +72,6 @@ fn healthy(node: &Node, status: &Status) -> Result<(), Failure> {
     Err(Failure::new(Exit::Failed, format!("{node} is not healthy")).next(next))
 }
 
-/// A 400 can only be about the service: the rest of the request was validated here.
-pub fn no_such_service(error: CallError, doing: &str) -> Failure {
-    let unknown = matches!(error, CallError::Status { status: 400, .. });
-    if unknown {
-        return error.with_next(doing, Exit::NotFound, "`orama node status NODE` lists a node's services");
-    }
-    error.into_failure(doing)
-}
-
 /// Asks before a command that takes the whole node out of service.
 pub fn confirm(node: &Node, request: &CommandRequest, consent: Consent) -> Result<(), Failure> {
     if request.action == Action::Poweroff {

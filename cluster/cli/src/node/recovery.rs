@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ipnet::Ipv4Net;
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::Redacted;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::{
     EnrollmentState, RECEIPT_PATH, RECOVERY_ANSWER_INFO, RECOVERY_KEY_PATH, RECOVERY_PATH, RecoveryAnswer,
     RecoveryEscrow, RecoveryKey, RecoveryReceipt, RecoveryRequest,
@@ -50,12 +51,10 @@ pub fn valid_until() -> Result<UtcSeconds, Failure> {
 
 /// An image that predates sealing keys rejects the line that names one, before it formats anything.
 pub fn explain_old_image(failure: Failure) -> Failure {
-    if !failure.what().contains("this statement has") {
-        return failure;
+    match ErrorCode::of_enrollment_failure(failure.what()) {
+        code @ ErrorCode::SealingKeyUnsupported => failure.next(code.next_step()),
+        _ => failure,
     }
-    failure.next(
-        "the node's image does not support sealing keys: flash a newer one, or use a wallet that can decrypt",
-    )
 }
 
 /// Without `--recovery`, a file is written in a self-hosted cluster, and wherever the gateway requires it.

@@ -2,7 +2,6 @@
 
 use orama_protocol::refusals::{Refusal, Refusals};
 
-use super::manage::no_such_service;
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -15,7 +14,7 @@ const WORDS: usize = 160;
 pub fn run(node: &Node, service: Option<&str>, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let answer = ask(node, service, gateway);
     let (body, refusals) =
-        answer.map_err(|error| no_such_service(error, &format!("cannot get the refusals of {node}")))?;
+        answer.map_err(|error| error.into_failure(&format!("cannot get the refusals of {node}")))?;
     output.pass_as::<Refusals>(&body, || render(&refusals));
     Ok(())
 }

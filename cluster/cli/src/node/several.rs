@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use clap::Args;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{FleetReport, NodeReport};
 
 use crate::failure::{Exit, Failure};
@@ -147,7 +148,12 @@ pub fn resume(failure: Failure, words: &[&str], remaining: &[&str]) -> Failure {
 pub fn current_report(gateway: &Gateway) -> Result<FleetReport, CallError> {
     let (_, report) = fleet::fetch(&gateway.with_patience(Duration::ZERO))?;
     let Some(why) = &report.degraded else { return Ok(report) };
-    Err(CallError::Status { url: gateway.cluster().into(), status: 503, error: text::printable(why, 200) })
+    Err(CallError::Status {
+        url: gateway.cluster().into(),
+        status: 503,
+        code: ErrorCode::Unavailable,
+        error: text::printable(why, 200),
+    })
 }
 
 fn list(gateway: &Gateway) -> Result<FleetReport, Failure> {

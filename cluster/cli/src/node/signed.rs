@@ -2,9 +2,9 @@
 
 use std::cell::OnceCell;
 
-use orama_protocol::agent::{NEEDS_OWNER, Status};
+use orama_protocol::agent::Status;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::OWNER_PARAMETER;
-use orama_wallet::owner::OF_THE_WALLETS;
 use orama_wallet::statement::{Deed, Order};
 
 use crate::agent::{NodeAgent, failure};
@@ -32,11 +32,9 @@ impl Direct<'_> {
         call: impl Fn(&str) -> Result<T, CallError>,
     ) -> Result<Result<T, CallError>, Failure> {
         let owner = match call(path) {
-            Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {
-                match error.contains(OF_THE_WALLETS) {
-                    true => ownership::at_node(self.agent, &self.file.owner)?,
-                    false => self.file.owner.into(),
-                }
+            Err(CallError::Status { code: ErrorCode::OwnerSignatureNeeded, .. }) => self.file.owner.into(),
+            Err(CallError::Status { code: ErrorCode::SuccessorSignatureNeeded, .. }) => {
+                ownership::at_node(self.agent, &self.file.owner)?
             }
             answer => return Ok(answer),
         };
@@ -77,7 +75,10 @@ impl<'a> Signer<'a> {
         give: impl Fn(Option<String>) -> Result<T, CallError>,
     ) -> Result<Result<T, CallError>, Failure> {
         match give(None) {
-            Err(CallError::Status { status: 403, error, .. }) if error.contains(NEEDS_OWNER) => {}
+            Err(CallError::Status {
+                code: ErrorCode::OwnerSignatureNeeded | ErrorCode::SuccessorSignatureNeeded,
+                ..
+            }) => {}
             answer => return Ok(answer),
         }
         // A name is not signed for, as only the gateway maps it to a node.

@@ -3,6 +3,7 @@
 
 use clap::Args;
 use orama_config::statement::of_successions;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::owner::{OWNER_SIGNED_PATH, SuccessionTerms};
 use orama_protocol::statement::Delivery;
 use orama_wallet::Address;
@@ -116,11 +117,10 @@ pub fn run(
     let signatures = wallet.collect(&next.text(), Verifiers::Cluster(gateway), &missing)?;
     let successor = next.signed(&signatures).map_err(unusable)?;
     let spread = of_successions(&successor).ok_or(OwnerError::Format).map_err(unusable)?;
-    let delivery =
-        statement::send(gateway, &spread).map_err(|failure| match failure.what().contains(DOING) {
-            true => failure.next(AFTERWARDS),
-            false => failure,
-        })?;
+    let delivery = statement::send(gateway, &spread).map_err(|failure| match failure.code {
+        Some(ErrorCode::SuccessionBlocked) => failure.next(AFTERWARDS),
+        _ => failure,
+    })?;
 
     let stays = signatures[0].recover(&next.text()).is_ok_and(|key| successor.has(&key.address()));
     finish((&successor, removed), Some(delivery), stays.then_some(&wallet), gateway, output);

@@ -11,6 +11,7 @@ use orama_config::statement::{Authority, body, draft};
 use orama_mesh::PrivateKey;
 use orama_protocol::Redacted;
 use orama_protocol::backup::BackupKey;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotate::{REPLACED_MAX, ROTATION_PATH, RotationNode, RotationRequest, RotationState};
 use orama_protocol::rotation::{EARLIER_MAX, Rotation};
@@ -130,7 +131,8 @@ impl Plan {
             return Err(super::elsewhere(state.obstacle));
         }
         if let Some(why) = &state.obstacle {
-            return Err(refused(why));
+            // The state reports the refusal that a rotation would get, but has no field for its code.
+            return Err(refused(why).with_code(ErrorCode::of_uncoded(ErrorCode::Conflict.status(), why)));
         }
         let statements = statement::state(gateway)?;
         let owner = statement::owner_of(&statements)?.ok_or_else(|| refused("the cluster has no owner"))?;

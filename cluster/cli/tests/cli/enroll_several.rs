@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Mutex;
 
+use orama_protocol::errors::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::support::{FakeGateway, Orama, Request, error, ok, serve};
+use crate::support::{FakeGateway, Orama, Request, coded, error, ok, serve};
 
 /// The pages of nodes at 127.0.0.1 and 127.0.0.2, and their common port.
 fn nodes() -> u16 {
@@ -79,4 +80,33 @@ fn what_fits_only_one_node_is_refused_before_any_request() {
         assert!(ran.code == 2 && ran.err.contains(expected), "{flags}: {ran:?}");
     }
     assert!(gateway.requests().is_empty());
+}
+
+#[test]
+fn the_code_and_not_the_message_decides_whether_a_saved_invite_is_deleted() {
+    for (refusal, is_deleted) in [
+        (coded(ErrorCode::InviteUnusable, "it has expired"), true),
+        (error(401, "the invite token has expired"), true),
+        (coded(ErrorCode::InviteInUse, "the invite is busy"), false),
+        (error(401, "the invite token is being used by another enrollment right now"), false),
+        (coded(ErrorCode::Unauthorized, "the invite is fine, but something else is not"), false),
+    ] {
+        let gateway = FakeGateway::start(move |request, before| match request.line.as_str() {
+            "POST /v1/node/invite" => {
+                ok(&json!({ "token": format!("invite-{before}"), "expires": "" }).to_string())
+            }
+            "POST /v1/node/enroll" => refusal.clone(),
+            _ => ok(r#"{"state":"none"}"#),
+        });
+        let node = FakeGateway::answering(ok(r#"{"code":"7K3M9QXZ","expires":""}"#));
+        let orama = Orama::new();
+        let run = |line: &str| orama.run(&Vec::from_iter(line.split(' ')), "");
+        assert_eq!(run(&format!("env add a {} --api-key-file api.key", gateway.url())).code, 0);
+        let port = node.address.port();
+        let enroll = format!("node enroll --env a --no-wait --node-ip 127.0.0.1 --node-port {port}");
+        let [first, second] = [run(&enroll), run(&enroll)];
+        assert_eq!((first.code, second.code), (4, 4), "{first:?} {second:?}");
+        let invites = gateway.requests().iter().filter(|it| it.line == "POST /v1/node/invite").count();
+        assert_eq!(invites, if is_deleted { 2 } else { 1 }, "{first:?}");
+    }
 }

@@ -10,6 +10,7 @@ mod enroll;
 mod enroll_resumed;
 mod enroll_several;
 mod environments;
+mod errors;
 mod failover;
 mod genesis;
 mod invites;

@@ -9,6 +9,8 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
+
 pub const API_KEY: &str = "k3y-of-the-admin";
 
 /// One request as it came in.
@@ -35,6 +37,11 @@ pub fn ok(body: &str) -> Answer {
 
 pub fn error(status: u16, text: &str) -> Answer {
     Answer::Json(status, serde_json::json!({ "error": text }).to_string())
+}
+
+/// A refusal of this release. [`error`] is one of an earlier release, which has no code.
+pub fn coded(code: ErrorCode, text: &str) -> Answer {
+    Answer::Json(code.status(), serde_json::json!(ErrorResponse::new(code, text)).to_string())
 }
 
 /// The response during an election.

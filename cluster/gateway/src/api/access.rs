@@ -1,9 +1,9 @@
 //! Authentication and authorization of a request.
 
-use actix_web::http::StatusCode;
 use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
 use orama_protocol::Redacted;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::OperatorRole;
 
 use super::request::{data, peer};
@@ -72,7 +72,7 @@ pub fn permit(Operator { name, role }: &Operator, needed: OperatorRole) -> Resul
         role.name(),
         needed.name()
     );
-    Err(ApiError::new(StatusCode::FORBIDDEN, what))
+    Err(ApiError::coded(ErrorCode::PermissionDenied, what))
 }
 
 /// Whose key the request came with.
@@ -85,14 +85,14 @@ pub fn wrong_credential(request: &HttpRequest, error: ApiError) -> ApiError {
     match data::<Operators>(request).map(|operators| operators.record_failure(peer(request))) {
         Ok(false) => error,
         Ok(true) => {
-            ApiError::new(StatusCode::TOO_MANY_REQUESTS, "too many wrong credentials from this address")
+            ApiError::coded(ErrorCode::TooManyRequests, "too many wrong credentials from this address")
         }
         Err(error) => error,
     }
 }
 
 pub fn unauthorized(message: impl Into<String>) -> ApiError {
-    ApiError::new(StatusCode::UNAUTHORIZED, message)
+    ApiError::coded(ErrorCode::Unauthorized, message)
 }
 
 pub fn bearer(request: &HttpRequest) -> Option<Redacted> {

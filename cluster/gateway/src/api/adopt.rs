@@ -1,7 +1,7 @@
 //! Adopts a node that its owner's wallet enrolled.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{AdoptRequest, AdoptResponse};
 
 use super::{ApiError, request};
@@ -22,28 +22,29 @@ pub async fn order(
 }
 
 fn refused(error: AdoptError) -> ApiError {
-    let status = match &error {
-        AdoptError::Field { .. } => StatusCode::BAD_REQUEST,
+    let code = match &error {
+        AdoptError::Field { .. } => ErrorCode::BadRequest,
         AdoptError::OtherNetwork { .. }
         | AdoptError::NoRoom(_)
         | AdoptError::OtherOwner
         | AdoptError::OwnData(_)
         | AdoptError::Leaves(_)
         | AdoptError::Conflict
-        | AdoptError::List(ListError::Unknown(_) | ListError::TooMany(_)) => StatusCode::CONFLICT,
+        | AdoptError::List(ListError::Unknown(_) | ListError::TooMany(_)) => ErrorCode::Conflict,
         AdoptError::NoMesh
         | AdoptError::Mesh(_)
-        | AdoptError::List(ListError::NoMesh | ListError::Mesh(_)) => StatusCode::SERVICE_UNAVAILABLE,
+        | AdoptError::List(ListError::NoMesh | ListError::Mesh(_)) => ErrorCode::Unavailable,
         AdoptError::Store(error) | AdoptError::List(ListError::Store(error)) => {
             return ApiError::of_store(error);
         }
     };
-    ApiError::new(status, error.to_string())
+    ApiError::coded(code, error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use actix_web::ResponseError as _;
+    use actix_web::http::StatusCode;
 
     use super::*;
     use crate::clients::sql::SqlError;

@@ -1,8 +1,8 @@
 //! Setting, showing and removing the heartbeat URL. No answer contains more of it than its host.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::alarms::{HeartbeatStatus, NewHeartbeat};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::AlarmForm;
 
 use super::alarm_targets::host;
@@ -43,7 +43,7 @@ pub async fn remove(
 ) -> Result<HttpResponse, ApiError> {
     let (once, _) = Once::read::<serde_json::Map<_, _>>(&request, payload).await?;
     if !once.registry.store(|registry| registry.remove_heartbeat_url()).await? {
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "no heartbeat URL is set"));
+        return Err(ApiError::coded(ErrorCode::NotFound, "no heartbeat URL is set"));
     }
     Ok(HttpResponse::Ok().json(HeartbeatStatus::default()))
 }

@@ -1,7 +1,7 @@
 //! Adding, listing, testing and removing alarm targets.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{AlarmForm, AlarmTest, NamedTarget, NewTarget, ShownTarget, TargetList};
 use ureq::http::Uri;
 
@@ -26,7 +26,7 @@ pub async fn put(
     let host = host(form, url.expose()).map_err(ApiError::bad_request)?;
     let target = AlarmTarget { name: name.clone(), form, url };
     if !registry.store(move |registry| registry.put_alarm_target(&target)).await? {
-        return Err(ApiError::new(StatusCode::CONFLICT, "there are ten alarm targets already: remove one"));
+        return Err(ApiError::coded(ErrorCode::Conflict, "there are ten alarm targets already: remove one"));
     }
     notifier.wake();
     Ok(HttpResponse::Ok().json(ShownTarget { name, form, host }))
@@ -50,7 +50,10 @@ pub async fn remove(
     let (once, NamedTarget { name }) = Once::read(&request, payload).await?;
     let asked = name.clone();
     if !once.registry.store(move |registry| registry.remove_alarm_target(&asked)).await? {
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "there is no alarm target with this name"));
+        return Err(ApiError::coded(
+            ErrorCode::UnknownAlarmTarget,
+            "there is no alarm target with this name",
+        ));
     }
     Ok(HttpResponse::Ok().json(NamedTarget { name }))
 }

@@ -1,7 +1,7 @@
 //! Listing alarms, and approving or revoking the node that raised one.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{AlarmList, Decision, DecisionRequest, LeaveWait};
 use orama_protocol::peers::Revocation;
 
@@ -39,7 +39,7 @@ pub async fn approved(
         let said: Vec<String> =
             guardians.iter().map(|answer| format!("{}: {}", answer.node_id, answer.answer)).collect();
         let message = format!("no guardian accepted the approval: {}", said.join("; "));
-        return Err(ApiError::new(StatusCode::BAD_GATEWAY, message));
+        return Err(ApiError::coded(ErrorCode::NodeUnreachable, message));
     }
     tracing::warn!(node_id = node.node_id, "an operator approved the unlock");
     Ok(Decision { status: "approved".into(), node_id: node.node_id, guardians })
@@ -87,7 +87,7 @@ pub async fn revoked(
             let what = format!(
                 "{node_id} is revoked, but the nodes are not notified yet; this will be retried: {error}"
             );
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
+            ApiError::coded(ErrorCode::Unavailable, what)
         }
     })?;
     if !refusing.is_empty() {
@@ -98,18 +98,18 @@ pub async fn revoked(
             what += &format!(", and perhaps of the unreachable {}", ids(&unreachable));
         }
         what.extend(refusing.iter().map(|it| format!(". {}: {}", it.node_id, it.why)));
-        return Err(ApiError::new(StatusCode::CONFLICT, what));
+        return Err(ApiError::coded(ErrorCode::Conflict, what));
     }
     let guardians = guardians.map_err(|error| match &error {
         DecisionError::Owner(_) => {
             let what = format!("{node_id} is out of the mesh, but its shares are not deleted: {error}");
-            ApiError::new(StatusCode::CONFLICT, what)
+            ApiError::coded(ErrorCode::Conflict, what)
         }
         DecisionError::Mesh(_) => {
             let what = format!(
                 "{node_id} is revoked, but still a WireGuard peer here; removal will be retried: {error}"
             );
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what)
+            ApiError::coded(ErrorCode::Unavailable, what)
         }
         DecisionError::Store(error) => ApiError::of_store(error),
     })?;
@@ -119,7 +119,7 @@ pub async fn revoked(
 fn refused(error: DecisionError) -> ApiError {
     match &error {
         DecisionError::Owner(OwnerProblem::Address(_)) => ApiError::bad_request(error.to_string()),
-        DecisionError::Owner(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
+        DecisionError::Owner(_) => ApiError::coded(ErrorCode::Conflict, error.to_string()),
         DecisionError::Mesh(_) => ApiError::internal(&error),
         DecisionError::Store(error) => ApiError::of_store(error),
     }
@@ -128,6 +128,7 @@ fn refused(error: DecisionError) -> ApiError {
 #[cfg(test)]
 mod tests {
     use actix_web::ResponseError as _;
+    use actix_web::http::StatusCode;
 
     use super::*;
     use crate::clients::sql::SqlError;

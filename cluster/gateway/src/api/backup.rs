@@ -2,10 +2,10 @@
 
 mod jobs;
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::backup::{BackupRequest, DUMP_LIMIT_BYTES, Dump, RESTORED_BEFORE};
+use orama_protocol::errors::ErrorCode;
 
 pub use self::jobs::{PartQuery, begin, cancel, create, list, stage, status, switch};
 use super::once::Once;
@@ -27,7 +27,7 @@ pub async fn take(
     } else {
         backups.store(Backups::make).await?.ok_or("cannot encrypt a backup: this gateway knows no owner; put the public key that `orama wallet` prints into its [owner] section")
     };
-    Ok(HttpResponse::Ok().json(backup.map_err(|why| ApiError::new(StatusCode::CONFLICT, why))?))
+    Ok(HttpResponse::Ok().json(backup.map_err(|why| ApiError::coded(ErrorCode::Conflict, why))?))
 }
 
 pub async fn restore(
@@ -47,11 +47,14 @@ pub async fn restore(
             }
             Err(RestoreError::Store(error)) => return Err(error.into()),
             Err(error @ RestoreError::InUse) if backups.has_restored(&dump)? => {
-                format!("{error}; {RESTORED_BEFORE}")
+                return Err(ApiError::coded(
+                    ErrorCode::AlreadyRestored,
+                    format!("{error}; {RESTORED_BEFORE}"),
+                ));
             }
             Err(error @ (RestoreError::InUse | RestoreError::Foreign)) => error.to_string(),
         };
-        Err(ApiError::new(StatusCode::CONFLICT, conflict))
+        Err(ApiError::coded(ErrorCode::Conflict, conflict))
     };
     backups.blocking(restore).await?;
     Ok(HttpResponse::Ok().json(CommandResponse { status: "restored".into() }))
@@ -71,8 +74,8 @@ pub async fn resume(
 /// For orders that need to know every member: an address that looks free may be taken, a guardian that looks idle needed.
 pub async fn refuse_while_behind(registry: &web::Data<Registry>) -> Result<(), ApiError> {
     let Some(why) = registry.store(|registry| registry.restored()).await? else { return Ok(()) };
-    Err(ApiError::new(
-        StatusCode::CONFLICT,
+    Err(ApiError::coded(
+        ErrorCode::RegistryRestored,
         format!("the restored registry may be out of date: {why}; see `orama status`"),
     ))
 }

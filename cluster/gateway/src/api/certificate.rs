@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{AcmeRequest, GivenCertificate};
 
 use super::{ApiError, request};
@@ -42,7 +42,7 @@ pub async fn order(
             AcmeError::Request(why) => ApiError::bad_request(why),
             AcmeError::Install(error) => rejected(error),
             AcmeError::Authority(_) | AcmeError::Unproven(_) | AcmeError::Late => {
-                ApiError::new(StatusCode::FAILED_DEPENDENCY, error.to_string())
+                ApiError::coded(ErrorCode::AcmeFailed, error.to_string())
             }
             AcmeError::Make(_) => ApiError::internal(&error),
         })?;

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::future::select;
 use futures_util::{StreamExt as _, stream};
 use orama_backup::frames::Frame;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::OperatorRole;
 use orama_protocol::services::{ConnectRequest, Connected};
 use schemars::JsonSchema;
@@ -74,7 +74,7 @@ pub async fn open(
         services.open(&service, port, |_| Some(BUFFER_BYTES)).await.map_err(refused)?;
     if tunnels.open.borrow().len() >= TUNNELS_MAX {
         let message = format!("{TUNNELS_MAX} connections to services are open already");
-        return Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, message));
+        return Err(ApiError::coded(ErrorCode::TooManyRequests, message));
     }
     let id = token::generate().map_err(|error| ApiError::internal(&error))?.expose().to_owned();
     let first = Frame::Begin(json!(Connected::new(id.clone(), *address.ip(), address.port())).to_string());
@@ -88,13 +88,13 @@ pub async fn open(
 }
 
 fn refused(error: OpenError) -> ApiError {
-    let status = match error {
-        OpenError::Unknown | OpenError::Nowhere => StatusCode::NOT_FOUND,
-        OpenError::NoPort => StatusCode::CONFLICT,
-        OpenError::OtherPort(_) => StatusCode::BAD_REQUEST,
-        OpenError::Unhealthy => StatusCode::SERVICE_UNAVAILABLE,
+    let code = match error {
+        OpenError::Unknown | OpenError::Nowhere => ErrorCode::UnknownService,
+        OpenError::NoPort => ErrorCode::Conflict,
+        OpenError::OtherPort(_) => ErrorCode::BadRequest,
+        OpenError::Unhealthy => ErrorCode::Unavailable,
     };
-    ApiError::new(status, error.to_string())
+    ApiError::coded(code, error.to_string())
 }
 
 async fn next_frame(output: Option<Output>) -> Option<(Frame, Option<Output>)> {
@@ -136,7 +136,7 @@ pub async fn input(
     let input =
         tunnels.open.borrow_mut().get_mut(&id).and_then(|it| it.take_if(|it| it.operator == operator));
     let Input { mut to_service, ended, .. } = input
-        .ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "no such connection waits for its input"))?;
+        .ok_or_else(|| ApiError::coded(ErrorCode::NotFound, "no such connection waits for its input"))?;
     let copy = async {
         while let Some(Ok(chunk)) = payload.next().await {
             to_service.write_all(&chunk).await?;

@@ -10,7 +10,7 @@ use actix_web::body::BoxBody;
 use actix_web::dev::{Extensions, ResponseHead, ServiceRequest, ServiceResponse};
 use actix_web::error::InternalError;
 use actix_web::http::header::{HeaderName, HeaderValue};
-use actix_web::http::{ConnectionType, Method, StatusCode};
+use actix_web::http::{ConnectionType, Method};
 use actix_web::middleware::Next;
 use actix_web::{Error, HttpMessage as _, HttpRequest, HttpResponse, web};
 use orama_protocol::Redacted;
@@ -18,6 +18,7 @@ use orama_protocol::agent::{Action, CommandRequest};
 use orama_protocol::cluster::CLUSTER_NAME_PATH;
 use orama_protocol::diagnosis::NODE_DIAGNOSIS_PATH;
 use orama_protocol::enroll::ENROLL_SOCKET_PATH;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER};
 use orama_protocol::invite::RECOVERY_FILES_PATH;
 use orama_protocol::logs::NODE_SEARCH_PATH;
@@ -238,7 +239,7 @@ async fn hold(
         tracing::warn!(%error, "cannot relay a request to the leader");
         let message =
             "the leader did not answer the request, which may have been carried out; check, then repeat it";
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message).into()
+        ApiError::coded(ErrorCode::Unavailable, message).into()
     })
 }
 
@@ -298,7 +299,7 @@ pub async fn permit_operator(request: &HttpRequest, operator: &Operator) -> Resu
         "cannot check the credential: this gateway has not reached the registry for over {TRUSTED_DAYS} days; sign in \
          with the owner's wallet: `orama login`"
     );
-    Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, message))
+    Err(ApiError::coded(ErrorCode::Unavailable, message))
 }
 
 /// A node's status is not healthy, and has an alarm that says why, so that older clients show it too.

@@ -1,8 +1,8 @@
 //! The text that the owner signs before a node leaves or is revoked, and the response when the signature is missing.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::checkpoint::OpenDismissals;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::DismissalText;
 
 use super::node::NodeQuery;
@@ -46,7 +46,10 @@ pub async fn take(
         DismissalError::Store(error) => error.into(),
         DismissalError::Refused(why) => {
             let next = "the cluster's owner must sign the text of GET /v1/node/dismissal";
-            ApiError::new(StatusCode::FORBIDDEN, format!("cannot remove {}: {why}; {next}", node.node_id))
+            ApiError::coded(
+                ErrorCode::DismissalNeeded,
+                format!("cannot remove {}: {why}; {next}", node.node_id),
+            )
         }
     })
 }

@@ -4,9 +4,9 @@ use std::net::Ipv4Addr;
 use std::num::NonZeroU16;
 use std::sync::Arc;
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::enroll::{Admission, EnrollResponse, PlaceAnswer};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::INVITE_ID_CHARS;
 use orama_protocol::invite::SEALED_KEY_LIMIT_CHARS;
 use orama_protocol::recovery::{RecoveryEscrow, RecoveryHandout, RecoveryReceipt, RecoveryRequest};
@@ -116,7 +116,9 @@ async fn carry_out(
     let task = orama_runtime::spawn("enrollment", attempt);
     let enrolled = task.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| match error {
         // After a 404 the client waits for the node to reconnect.
-        AttemptError::NodeLeft if repeats => ApiError::new(StatusCode::NOT_FOUND, error.to_string()),
+        AttemptError::NodeLeft if repeats => {
+            ApiError::coded(ErrorCode::UnknownRegistrationCode, error.to_string())
+        }
         error => refuse(&error),
     })?;
     tracing::info!(node_id = enrolled.node_id, %node_ip, operator = %request::peer(request), "registered");
@@ -185,8 +187,15 @@ pub async fn place(
     Ok(HttpResponse::Ok().json(PlaceAnswer { place: place.map_err(|error| refuse(&error))? }))
 }
 
+fn invite_code(why: Unusable) -> ErrorCode {
+    match why {
+        Unusable::Unknown | Unusable::Used | Unusable::Expired => ErrorCode::InviteUnusable,
+        Unusable::Reserved => ErrorCode::InviteInUse,
+    }
+}
+
 fn unusable(request: &HttpRequest, why: Unusable) -> ApiError {
-    let error = access::unauthorized(why.to_string());
+    let error = ApiError::coded(invite_code(why), why.to_string());
     match why {
         Unusable::Unknown => access::wrong_credential(request, error),
         Unusable::Used | Unusable::Expired | Unusable::Reserved => error,
@@ -219,9 +228,10 @@ fn node_ip(text: &str) -> Result<Ipv4Addr, ApiError> {
 }
 
 pub(super) fn refuse(error: &AttemptError) -> ApiError {
-    let status = match error {
-        AttemptError::Invite(_) => StatusCode::UNAUTHORIZED,
-        AttemptError::UnknownCode => StatusCode::NOT_FOUND,
+    let code = match error {
+        AttemptError::Invite(why) => invite_code(*why),
+        AttemptError::UnknownCode => ErrorCode::UnknownRegistrationCode,
+        AttemptError::NotFinalized(_) => ErrorCode::NotFinalized,
         AttemptError::Busy
         | AttemptError::NotAdopted
         | AttemptError::Rotating
@@ -232,16 +242,14 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
         | AttemptError::NoAdmission
         | AttemptError::OtherPlace(_)
         | AttemptError::NoOwner
-        | AttemptError::NotFinalized(_)
         | AttemptError::ForeignInvite
         | AttemptError::OtherMachine
         | AttemptError::NotReserved(_)
-        | AttemptError::Conflict => StatusCode::CONFLICT,
-        AttemptError::NoMesh | AttemptError::Exhausted(_) | AttemptError::Mesh(_) => {
-            StatusCode::SERVICE_UNAVAILABLE
-        }
-        AttemptError::Refused(_) | AttemptError::NodeLeft => StatusCode::BAD_GATEWAY,
-        AttemptError::NoAnswer => StatusCode::GATEWAY_TIMEOUT,
+        | AttemptError::Conflict => ErrorCode::Conflict,
+        AttemptError::NoMesh | AttemptError::Exhausted(_) | AttemptError::Mesh(_) => ErrorCode::Unavailable,
+        AttemptError::Refused(reason) => ErrorCode::of_enrollment_failure(reason),
+        AttemptError::NodeLeft => ErrorCode::NodeUnreachable,
+        AttemptError::NoAnswer => ErrorCode::NodeTimeout,
         AttemptError::TooSlow => return ApiError::unavailable(error.to_string()),
         AttemptError::Store(error) => return ApiError::of_store(error),
         AttemptError::Random(_) | AttemptError::Lost(_) => {
@@ -249,7 +257,7 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
         }
     };
     tracing::info!(%error, "enrollment refused");
-    ApiError::new(status, error.to_string())
+    ApiError::coded(code, error.to_string())
 }
 
 pub async fn socket(

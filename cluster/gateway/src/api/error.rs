@@ -2,8 +2,8 @@
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, ResponseError};
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::gateway::{NO_QUORUM, Problem};
-use orama_protocol::retry::UNAVAILABLE_CODE;
 
 use crate::clients::sql::SqlError;
 
@@ -16,36 +16,55 @@ const RETRY_AFTER_SECONDS: u32 = 1;
 pub(super) struct CodedProblem {
     #[serde(flatten)]
     problem: Problem,
-    /// `registry_unavailable`: send the same request again after `Retry-After`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<&'static str>,
+    /// Why the request was refused, such as `unknown_node`. The API reference lists the codes, and later
+    /// releases add more. After `registry_unavailable`, send the same request again after `Retry-After`.
+    code: &'static str,
 }
 
-/// Any failed request: a status and a sentence for a person.
+/// Any failed request: a code for programs and a message for a person.
 #[derive(Debug)]
 pub struct ApiError {
     pub(super) status: StatusCode,
     pub(super) message: String,
-    code: Option<&'static str>,
+    pub(super) code: ErrorCode,
 }
 
 impl ApiError {
+    /// The code determines the HTTP status.
+    pub(crate) fn coded(code: ErrorCode, message: impl Into<String>) -> Self {
+        let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        Self { status, message: message.into(), code }
+    }
+
+    /// Gives the error the general code of its status.
+    #[deprecated(note = "the gateway's own handlers name a code, with `ApiError::coded`")]
     pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), code: None }
+        Self { status, message: message.into(), code: ErrorCode::of_status(status.as_u16()) }
+    }
+
+    /// Forwards an agent's refusal with its status and code.
+    pub(super) fn of_agent(status: StatusCode, refusal: ErrorResponse) -> Self {
+        let code = match refusal.code(status.as_u16()) {
+            // A node must not make clients repeat a request, or look for another gateway.
+            ErrorCode::RegistryUnavailable => ErrorCode::Unavailable,
+            ErrorCode::Internal => ErrorCode::AgentFailed,
+            code => code,
+        };
+        Self { status, message: refusal.error, code }
     }
 
     /// The client may send the same request again once there is a leader.
     pub(super) fn unavailable(message: impl Into<String>) -> Self {
-        Self { code: Some(UNAVAILABLE_CODE), ..Self::new(StatusCode::SERVICE_UNAVAILABLE, message) }
+        Self::coded(ErrorCode::RegistryUnavailable, message)
     }
 
     pub(super) fn full() -> Self {
         let message = "the registry is full; make room on the nodes that `orama status` names";
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, message)
+        Self::coded(ErrorCode::RegistryFull, message)
     }
 
     pub fn bad_request(message: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, message)
+        Self::coded(ErrorCode::BadRequest, message)
     }
 
     /// Strangers may read it, too: addresses stay in the log.
@@ -67,7 +86,7 @@ impl ApiError {
     /// Logs what happened; the caller learns only that it was us.
     pub fn internal(error: &dyn std::error::Error) -> Self {
         tracing::error!(%error, "a request failed");
-        Self::new(StatusCode::INTERNAL_SERVER_ERROR, "internal error; see the gateway's log")
+        Self::coded(ErrorCode::Internal, "internal error; see the gateway's log")
     }
 }
 
@@ -97,7 +116,9 @@ impl ResponseError for ApiError {
             detail: self.message.clone(),
             error: self.message.clone(),
         };
-        response.content_type("application/problem+json").json(CodedProblem { problem, code: self.code })
+        response
+            .content_type("application/problem+json")
+            .json(CodedProblem { problem, code: self.code.name() })
     }
 }
 

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::{StreamExt as _, stream};
 use orama_protocol::Redacted;
 use orama_protocol::age::ReportWithAges;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::fleet::{may_fail, verdict};
 use orama_protocol::troubles::{self, Troubles};
 use serde_json::{Value, json};
@@ -61,7 +61,7 @@ pub fn follow(
         .app_data::<web::Data<Watchers>>()
         .and_then(|all| Arc::clone(&all.places).try_acquire_owned().ok());
     let place = place.ok_or_else(|| {
-        ApiError::new(StatusCode::TOO_MANY_REQUESTS, format!("{WATCHERS_MAX} streams are open already"))
+        ApiError::coded(ErrorCode::TooManyRequests, format!("{WATCHERS_MAX} streams are open already"))
     })?;
     let looks = stream::unfold(
         (request, tell, place, Duration::ZERO),

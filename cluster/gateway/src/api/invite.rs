@@ -1,7 +1,7 @@
 //! Invites: making, listing and withdrawing them, and the recovery files that signed ones leave at the gateway.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{InviteList, InviteRequest, InviteResponse, WithdrawnInvite};
 use orama_protocol::invite::{
     ExportedRecovery, RECOVERY_FILES_MAX, SEALED_KEY_LIMIT_CHARS, SealedRecoveries, SignedInviteRequest,
@@ -73,12 +73,12 @@ pub async fn terms(
     let terms = enrollment.blocking(move |enrollment| enrollment.invite_terms(&nodes, certificate)).await;
     // After a 409 the CLI falls back to a plain token, which can still get a used address. After a 503 it fails.
     Ok(HttpResponse::Ok().json(terms.map_err(|error| match error {
-        AttemptError::Exhausted(_) => ApiError::new(StatusCode::CONFLICT, error.to_string()),
+        AttemptError::Exhausted(_) => ApiError::coded(ErrorCode::Conflict, error.to_string()),
         AttemptError::NotFinalized(why) if all_are_silent => {
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("no node reports its release: {why}"))
+            ApiError::coded(ErrorCode::Unavailable, format!("no node reports its release: {why}"))
         }
-        AttemptError::NotFinalized(why) => ApiError::new(
-            StatusCode::CONFLICT,
+        AttemptError::NotFinalized(why) => ApiError::coded(
+            ErrorCode::NotFinalized,
             format!("signed invites need a finalized release on every node: {why}"),
         ),
         error => refuse(&error),
@@ -149,8 +149,8 @@ pub async fn withdraw(
     let (once, WithdrawnInvite { id }) = Once::read(&request, payload).await?;
     let asked = id.clone();
     once.registry.store(move |registry| registry.withdraw_invite(&asked, now())).await?.map_err(|why| {
-        let status = if why == Unusable::Unknown { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };
-        ApiError::new(status, why.to_string())
+        let code = if why == Unusable::Unknown { ErrorCode::UnknownInvite } else { ErrorCode::Conflict };
+        ApiError::coded(code, why.to_string())
     })?;
     tracing::info!(id, "an invite was withdrawn");
     Ok(HttpResponse::Ok().json(WithdrawnInvite { id }))

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::keys::{
     AGENT_KEY_CHECK_PATH, AGENT_RENEWAL_PATH, NodeCopy, RecoveryCopies, RecoveryCopy, RenewalRequest,
     RenewedRecovery,
@@ -49,7 +49,7 @@ pub async fn renew(
     };
     if reply.as_ref().is_ok_and(|reply| reply.status.as_u16() < 400 && !is_own(&reply.body)) {
         let why = format!("{} sent a recovery file that is not its own", node.node_id);
-        return Err(ApiError::new(StatusCode::BAD_GATEWAY, why));
+        return Err(ApiError::coded(ErrorCode::NodeUnreachable, why));
     }
     // The node now rejects its former recovery file. The status warns until the CLI has stored the new one.
     if renewal.receipt.is_some() && reply.as_ref().is_ok_and(|reply| reply.status.is_success()) {
@@ -92,19 +92,19 @@ pub async fn store_copy(
     let read = |it: &Registry| Ok((it.nodes()?, it.recovery_copies()?, it.takes_recovery_copies()?));
     let (nodes, copies, writable) = registry.store(read).await?;
     if !writable {
-        return Err(ApiError::new(
-            StatusCode::CONFLICT,
+        return Err(ApiError::coded(
+            ErrorCode::Conflict,
             "only a self-hosted cluster keeps recovery files; use `orama cluster backup`",
         ));
     }
     let node = nodes.iter().find(|node| is_enrolled(node) && node.public_key == copy.public_key);
-    let node =
-        node.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, "no enrolled node has this WireGuard key"))?;
+    let node = node
+        .ok_or_else(|| ApiError::coded(ErrorCode::UnknownNode, "no enrolled node has this WireGuard key"))?;
     let replaces = copies.get(&copy.public_key).is_some_and(|stored| *stored != copy);
     if let Err(why) = shrink::prove(&agents, node, &copy).await
         && (replaces || why == Unproven::Refused)
     {
-        return Err(ApiError::new(StatusCode::CONFLICT, format!("{} {why}", node.node_id)));
+        return Err(ApiError::coded(ErrorCode::Conflict, format!("{} {why}", node.node_id)));
     }
     let response = HttpResponse::Ok().json(&copy);
     registry.store(move |registry| registry.set_recovery_copy(&copy)).await?;

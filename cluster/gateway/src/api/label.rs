@@ -1,8 +1,8 @@
 //! Labels and names of nodes.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::cluster::LabelChange;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{NodeLabels, NodeName};
 
 use super::lookup::{self, is_node_name};
@@ -37,8 +37,8 @@ pub async fn change(
         Ok(labels) => Ok(HttpResponse::Ok().json(NodeLabels { node_id, labels })),
         Err(LabelsRefused::NoSuchNode) => Err(no_such_node()),
         Err(LabelsRefused::TooMany) => Err(too_many()),
-        Err(LabelsRefused::Contended) => Err(ApiError::new(
-            StatusCode::CONFLICT,
+        Err(LabelsRefused::Contended) => Err(ApiError::coded(
+            ErrorCode::Conflict,
             "cannot change the labels: others keep changing them; try again",
         )),
     }
@@ -57,7 +57,7 @@ fn too_many() -> ApiError {
 }
 
 fn no_such_node() -> ApiError {
-    ApiError::new(StatusCode::NOT_FOUND, "there is no node with this id")
+    ApiError::coded(ErrorCode::UnknownNode, "there is no node with this id")
 }
 
 pub async fn name(
@@ -74,5 +74,5 @@ pub async fn name(
     let asked = NodeName { node_id: lookup::find(&registry, Some(node_id), None).await?.node_id, name };
     let answer = HttpResponse::Ok().json(&asked);
     let free = registry.store(move |registry| registry.set_name(&asked)).await?;
-    free.then_some(answer).ok_or_else(|| ApiError::new(StatusCode::CONFLICT, "another node has this name"))
+    free.then_some(answer).ok_or_else(|| ApiError::coded(ErrorCode::Conflict, "another node has this name"))
 }

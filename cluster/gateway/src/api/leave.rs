@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{LeaveRequest, LeaveResponse};
 use tokio::time::{Instant, sleep};
 
@@ -65,7 +66,7 @@ pub async fn order(
     {
         let next =
             "wait until another node has a copy, pin it on more nodes, or force it and lose the content";
-        return Err(ApiError::new(StatusCode::CONFLICT, format!("{} {why}; {next}", node.node_id)));
+        return Err(ApiError::coded(ErrorCode::LastCopy, format!("{} {why}; {next}", node.node_id)));
     }
     // Nobody was ever told to keep a share with a node that is no guardian; a host may have been one before.
     let wait = !asked.force && (node.guardian || node.role == Role::Peer);
@@ -73,7 +74,7 @@ pub async fn order(
         && !begun
         && let Some(why) = membership.prepare_shrink(&agents, &node).await?
     {
-        return Err(ApiError::new(StatusCode::CONFLICT, why));
+        return Err(ApiError::coded(ErrorCode::Conflict, why));
     }
     let lease = match !begun && node.role == Role::Agent {
         true => Some(budget.take(&agents, &node, Disruption::Leave, asked.force).await?),
@@ -104,7 +105,7 @@ pub async fn order(
             }
             Err(FinishError::LastCopy(_)) => {}
             Err(FinishError::Mesh(error)) => {
-                return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()));
+                return Err(ApiError::coded(ErrorCode::Unavailable, error.to_string()));
             }
             Err(FinishError::Store(error)) => return Err(ApiError::of_store(&error)),
         }

@@ -2,9 +2,9 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use orama_protocol::agent::HealthReport;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::services::HealthReply;
 use orama_runtime::Tasks;
 use tokio::sync::watch;
@@ -52,7 +52,7 @@ pub async fn health(
         return Err(ApiError::bad_request(format!("more than {SERVICES_LIMIT} services")));
     }
     if !local.fleet.lock().unwrap_or_else(PoisonError::into_inner).record_health(report) {
-        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many nodes report here"));
+        return Err(ApiError::coded(ErrorCode::Unavailable, "too many nodes report here"));
     }
     Ok(HttpResponse::Ok()
         .json(visitors.map_or_else(|| HealthReply::new(0), |visitors| visitors.health_reply())))

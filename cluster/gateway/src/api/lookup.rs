@@ -2,6 +2,7 @@
 
 use actix_web::http::StatusCode;
 use actix_web::web;
+use orama_protocol::errors::ErrorCode;
 
 use super::ApiError;
 use crate::controllers::membership::Membership;
@@ -43,7 +44,7 @@ pub async fn find_agent(
         Role::Agent => Ok(node),
         Role::Peer => {
             let what = format!("{} is a host without an agent", node.node_id);
-            Err(ApiError::new(StatusCode::NOT_FOUND, what))
+            Err(ApiError::coded(ErrorCode::UnknownNode, what))
         }
     }
 }
@@ -106,7 +107,7 @@ pub async fn find_any(
         Some(id) => format!("{name} is the name of {id}; give the id, as a name can move to another node"),
         None => format!("no node {name}"),
     };
-    Err(ApiError::new(StatusCode::NOT_FOUND, what))
+    Err(ApiError::coded(ErrorCode::UnknownNode, what))
 }
 
 #[cfg(test)]

@@ -5,8 +5,9 @@ use actix_web::{HttpRequest, HttpResponse, web};
 
 use orama_protocol::agent::{Action, CommandRequest, LogLines};
 
+use orama_protocol::empty_is_absent;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::profiles::AGENT_PROFILE_PATH;
-use orama_protocol::{ErrorBody, empty_is_absent};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -131,7 +132,7 @@ impl From<BudgetError> for ApiError {
     fn from(error: BudgetError) -> Self {
         match error {
             BudgetError::Exceeded(_) | BudgetError::Busy => {
-                Self::new(StatusCode::CONFLICT, error.to_string())
+                Self::coded(ErrorCode::OverBudget, error.to_string())
             }
             BudgetError::Store(error) => error.into(),
         }
@@ -192,23 +193,26 @@ fn service_name(asked: Option<&str>) -> Result<&str, ApiError> {
     if name.len() <= SERVICE_LIMIT_CHARS && name.chars().all(harmless) {
         return Ok(name);
     }
-    Err(ApiError::bad_request(format!(
-        "service is not all or a name of at most {SERVICE_LIMIT_CHARS} lower-case letters, digits and dashes"
-    )))
+    Err(ApiError::coded(
+        ErrorCode::InvalidService,
+        format!(
+            "service is not all or a name of at most {SERVICE_LIMIT_CHARS} lower-case letters, digits and dashes"
+        ),
+    ))
 }
 
 pub(super) fn pass(reply: Result<Reply, AskError>) -> Result<HttpResponse, ApiError> {
-    let reply = reply.map_err(|error| ApiError::new(StatusCode::BAD_GATEWAY, error.to_string()))?;
+    let reply = reply.map_err(|error| ApiError::coded(ErrorCode::NodeUnreachable, error.to_string()))?;
     if reply.status == StatusCode::UNAUTHORIZED {
         // Passed on it would read as if the operator's key were wrong.
         let message =
             "the agent does not accept this gateway's token: is this still the node that was enrolled?";
-        return Err(ApiError::new(StatusCode::BAD_GATEWAY, message));
+        return Err(ApiError::coded(ErrorCode::AgentTokenRejected, message));
     }
     if reply.status.as_u16() >= 400
-        && let Ok(ErrorBody { error }) = serde_json::from_slice(&reply.body)
+        && let Ok(refusal) = serde_json::from_slice(&reply.body)
     {
-        return Err(ApiError::new(reply.status, error));
+        return Err(ApiError::of_agent(reply.status, refusal));
     }
     // A node may be compromised, and a page from it would run with the operator's session.
     let claimed = reply.content_type.as_ref().and_then(|claimed| claimed.to_str().ok());

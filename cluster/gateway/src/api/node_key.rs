@@ -5,6 +5,7 @@ use actix_web::{HttpMessage as _, HttpRequest, HttpResponse, web};
 use orama_protocol::agent::{Action, CommandRequest};
 use orama_protocol::cluster::CLUSTER_NAME_PATH;
 use orama_protocol::diagnosis::NODE_DIAGNOSIS_PATH;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{FleetReport, KeyResponse, OperatorRole};
 use orama_protocol::logs::NODE_SEARCH_PATH;
 use orama_protocol::node_key::NodeKeyRequest;
@@ -92,7 +93,7 @@ pub async fn permit(request: &HttpRequest, path: &str, body: &[u8]) -> Result<()
     let denied = |why: &str| {
         let message =
             format!("permission denied: {} {why}; ask the cluster's owner", access::operator(request));
-        Err(ApiError::new(StatusCode::FORBIDDEN, message))
+        Err(ApiError::coded(ErrorCode::PermissionDenied, message))
     };
     let is_allowed = match request.method().as_str() {
         "GET" if OF_CLUSTER.contains(&path) => return Ok(()),

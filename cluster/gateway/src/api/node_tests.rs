@@ -15,3 +15,18 @@ fn a_node_cannot_serve_a_page_through_the_gateway() {
     assert_eq!(passed(None), "text/plain");
     assert_eq!(passed(Some("application/json")), "application/json");
 }
+
+#[test]
+fn an_agent_s_code_is_forwarded_and_a_released_agent_s_is_inferred() {
+    let forwarded = |status: StatusCode, body: &'static str| {
+        pass(Ok(Reply { status, content_type: None, body: body.into() })).unwrap_err().code
+    };
+    for (body, code) in [
+        (r#"{"error":"reworded","code":"unknown_service"}"#, ErrorCode::UnknownService),
+        (r#"{"error":"there is no service x on this node"}"#, ErrorCode::UnknownService),
+        (r#"{"error":"cannot write"}"#, ErrorCode::AgentFailed),
+        (r#"{"error":"repeat it","code":"registry_unavailable"}"#, ErrorCode::Unavailable),
+    ] {
+        assert_eq!(forwarded(StatusCode::from_u16(code.status()).unwrap(), body), code, "{body}");
+    }
+}

@@ -1,7 +1,7 @@
 //! Creating, listing and withdrawing API keys.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{KeyList, KeyRequest, KeyResponse, WithdrawnKey};
 
 use super::once::Once;
@@ -64,6 +64,6 @@ pub async fn withdraw(
 }
 
 pub(super) fn refused(why: KeyRefused) -> ApiError {
-    let status = if why == KeyRefused::Unknown { StatusCode::NOT_FOUND } else { StatusCode::CONFLICT };
-    ApiError::new(status, why.to_string())
+    let code = if why == KeyRefused::Unknown { ErrorCode::UnknownKey } else { ErrorCode::Conflict };
+    ApiError::coded(code, why.to_string())
 }

@@ -14,6 +14,7 @@ use maud::{Markup, html};
 use orama_protocol::Redacted;
 use orama_protocol::age::ReportWithAges;
 use orama_protocol::cluster::ClusterInfo;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{DecisionRequest, OperatorRole};
 use orama_protocol::logs::LogQuery;
 use orama_wallet::SignIn;
@@ -125,7 +126,8 @@ async fn show_node(
     let reply = report(&request).await?;
     let report = &reply.report;
     let row = report.nodes.iter().find(|row| row.node_id == node.node_id);
-    let row = row.ok_or_else(|| ApiError::new(StatusCode::NOT_FOUND, format!("no node {}", node.node_id)))?;
+    let row =
+        row.ok_or_else(|| ApiError::coded(ErrorCode::UnknownNode, format!("no node {}", node.node_id)))?;
     let details = match row.reachable {
         true => Details::fetch(&agents, &node, &query).await,
         false => Details::unreachable(&row.detail),

@@ -1,9 +1,9 @@
 //! The replicas of Raft services: a node's survey and a comparison pass through to its agent, and a rebuild takes a lease of the
 //! disruption budget before its statement is delivered.
 
-use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH, Rebuild, RebuildRequest};
 
 use super::node::{NodeQuery, pass};
@@ -45,7 +45,7 @@ pub async fn rebuild(
 ) -> Result<HttpResponse, ApiError> {
     let RebuildRequest { statement, force } = request::json(&request::body(payload).await?)?;
     let rebuild: Rebuild = orama_config::statement::body(&statement)
-        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, orama_failure::chain(&error)))?;
+        .map_err(|error| ApiError::coded(ErrorCode::BadRequest, orama_failure::chain(&error)))?;
     let node = lookup::find(&registry, Some(rebuild.node), None).await?;
     let lease = budget.take(&agents, &node, Disruption::Restart(rebuild.service), force).await?;
     match statements.submit(&agents, statement).await {

@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use actix_web::dev::Payload;
-use actix_web::http::StatusCode;
 use actix_web::{FromRequest, HttpRequest, web};
 use futures_util::StreamExt;
+use orama_protocol::errors::ErrorCode;
 use serde::de::DeserializeOwned;
 
 use super::ApiError;
@@ -24,7 +24,7 @@ pub async fn body(payload: web::Payload) -> Result<web::Bytes, ApiError> {
 pub async fn body_of_at_most(limit_bytes: usize, payload: web::Payload) -> Result<web::Bytes, ApiError> {
     let late = || {
         let message = format!("the body took longer than {} s", BODY_LIMIT.as_secs());
-        ApiError::new(StatusCode::REQUEST_TIMEOUT, message)
+        ApiError::coded(ErrorCode::RequestTimeout, message)
     };
     tokio::time::timeout(BODY_LIMIT, read(limit_bytes, payload)).await.map_err(|_| late())?
 }
@@ -36,7 +36,7 @@ async fn read(limit_bytes: usize, mut payload: web::Payload) -> Result<web::Byte
             chunk.map_err(|error| ApiError::bad_request(format!("the body is truncated: {error}")))?;
         if body.len() + chunk.len() > limit_bytes {
             let message = format!("the body is larger than {limit_bytes} bytes");
-            return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+            return Err(ApiError::coded(ErrorCode::TooLarge, message));
         }
         body.extend_from_slice(&chunk);
     }

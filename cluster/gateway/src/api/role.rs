@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
 use futures_util::future::join_all;
 use orama_protocol::agent::ServiceStatus;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::role_change::{RoleChange, RoleList, RoleOfNode};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::statement::STATEMENT_LIMIT_BYTES;
@@ -94,7 +94,7 @@ pub async fn change(
 }
 
 fn conflict(why: String) -> ApiError {
-    ApiError::new(StatusCode::CONFLICT, why)
+    ApiError::coded(ErrorCode::Conflict, why)
 }
 
 /// Whether the statement demotes the node. It may change no other, as only this one's services are checked.
@@ -155,7 +155,8 @@ async fn stopping(
         && !force
         && let Some(why) = membership.last_copy(agents, node).await?
     {
-        return Err(conflict(format!("{node_id} {why}; wait until another node has a copy, or force it")));
+        let message = format!("{node_id} {why}; wait until another node has a copy, or force it");
+        return Err(ApiError::coded(ErrorCode::LastCopy, message));
     }
     Ok(services.into_keys().collect())
 }

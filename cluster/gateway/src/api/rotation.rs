@@ -1,8 +1,8 @@
 //! Rotating the cluster secret: what it would change, beginning it, and how far it is.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::BODY_LIMIT_BYTES;
+use orama_protocol::errors::ErrorCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -45,12 +45,12 @@ pub async fn begin(
 
 impl From<BeginError> for ApiError {
     fn from(error: BeginError) -> Self {
-        let status = match &error {
-            BeginError::Obstacle(_) => Some(StatusCode::CONFLICT),
+        let code = match &error {
+            BeginError::Obstacle(_) => Some(ErrorCode::Conflict),
             BeginError::Invalid(_) => None,
-            BeginError::Refused(refusal) => StatusCode::from_u16(refusal.status()).ok(),
+            BeginError::Refused(refusal) => ErrorCode::of_statement(refusal.status()),
             BeginError::Store(error) => return Self::of_store(error),
         };
-        Self::new(status.unwrap_or(StatusCode::BAD_REQUEST), orama_failure::chain(&error))
+        Self::coded(code.unwrap_or(ErrorCode::BadRequest), orama_failure::chain(&error))
     }
 }

@@ -1,7 +1,7 @@
 //! Chooses the key that the gateway's backups are sealed to.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::SealingKeyChoice;
 use orama_wallet::Address;
 use orama_wallet::sealing::PassphraseKey;
@@ -26,7 +26,7 @@ pub async fn set(
     let named = key.as_ref().map(PassphraseKey::owner).or(wallet.filter(|_| owner.is_some()));
     if let Some(stranger) = named.filter(|named| Some(*named) != owner) {
         let why = format!("cannot use the sealing key: {stranger} is not the owner of this cluster");
-        return Err(ApiError::new(StatusCode::FORBIDDEN, why));
+        return Err(ApiError::coded(ErrorCode::Forbidden, why));
     }
     registry.store(move |registry| registry.set_sealing_key(key.as_ref())).await?;
     Ok(HttpResponse::Ok().json(choice))

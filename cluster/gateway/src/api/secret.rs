@@ -1,9 +1,9 @@
 //! The secret of a service, for its clients outside the nodes. A `POST`, so that the log says who asked.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_policy::{ClusterSecret, Common};
 use orama_protocol::Redacted;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{SecretRequest, ServiceSecret};
 use orama_protocol::roles::CONTROL_PLANE_SECRETS;
 use schemars::JsonSchema;
@@ -29,8 +29,8 @@ pub async fn show(
     let SecretRequest { service } = request::json(&request::body(payload).await?)?;
     check_name(&service)?;
     if CONTROL_PLANE_SECRETS.contains(&&*service) {
-        return Err(ApiError::new(
-            StatusCode::FORBIDDEN,
+        return Err(ApiError::coded(
+            ErrorCode::Forbidden,
             format!("the secret of {service} stays on the nodes"),
         ));
     }
@@ -38,7 +38,7 @@ pub async fn show(
     let latest = ClusterSecret::of(cluster.expose());
     let wanted = latest.in_epoch(epoch.unwrap_or(latest.epoch())).ok_or_else(|| {
         let kept = Vec::from_iter(latest.history().map(|secret| secret.epoch().to_string())).join(", ");
-        ApiError::new(StatusCode::NOT_FOUND, format!("the cluster has only the secret epochs {kept}"))
+        ApiError::coded(ErrorCode::NotFound, format!("the cluster has only the secret epochs {kept}"))
     })?;
     let secret = Common::new(wanted.current(), Vec::new()).secret_of(&service);
     Ok(HttpResponse::Ok().json(ServiceSecret { secret: Redacted::new(secret.to_string()) }))

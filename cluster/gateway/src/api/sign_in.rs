@@ -1,7 +1,7 @@
 //! Operators' wallets, and the signed certificate by which a wallet's holder recognizes this gateway.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 
 use orama_protocol::gateway::{
     CertificateSignature, ClusterIdentity, OperatorWallet, WalletList, WithdrawnWallet,
@@ -29,7 +29,7 @@ pub async fn appoint(
     }
     let stored = row.clone();
     if !registry.store(move |registry| registry.put_operator_wallet(&stored)).await? {
-        return Err(ApiError::new(StatusCode::CONFLICT, "there are too many wallets: withdraw one"));
+        return Err(ApiError::coded(ErrorCode::Conflict, "there are too many wallets: withdraw one"));
     }
     Ok(HttpResponse::Ok().json(row))
 }
@@ -49,7 +49,7 @@ pub async fn withdraw(
     let (once, withdrawn) = Once::read::<WithdrawnWallet>(&request, payload).await?;
     let address = canonical(&withdrawn.address)?;
     if !once.registry.store(move |registry| registry.withdraw_operator_wallet(&address)).await? {
-        return Err(ApiError::new(StatusCode::NOT_FOUND, "this wallet is not in the list of operators"));
+        return Err(ApiError::coded(ErrorCode::UnknownWallet, "this wallet is not in the list of operators"));
     }
     Ok(HttpResponse::Ok().json(withdrawn))
 }
@@ -101,5 +101,5 @@ pub async fn certificate(
 fn unsigned() -> ApiError {
     let why =
         "the cluster's owner has not signed this gateway's certificate yet: sign in once with --ca FILE";
-    ApiError::new(StatusCode::NOT_FOUND, why)
+    ApiError::coded(ErrorCode::NotFound, why)
 }

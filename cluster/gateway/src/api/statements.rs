@@ -1,7 +1,7 @@
 //! The owner's statements: submitting one, and which nodes have which. Only the role `own` gets their secrets.
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::rotation::Rotation;
 use orama_protocol::signing::Signing;
 use orama_protocol::statement::{Body as _, OwnerStatement, STATEMENT_LIMIT_BYTES, SettingsHistory};
@@ -70,12 +70,12 @@ pub async fn history(_: request::NoQuery, registry: web::Data<Registry>) -> Resu
 
 impl From<SubmitError> for ApiError {
     fn from(error: SubmitError) -> Self {
-        let status = match &error {
-            SubmitError::Refused(refusal) => StatusCode::from_u16(refusal.status()).ok(),
+        let code = match &error {
+            SubmitError::Refused(refusal) => ErrorCode::of_statement(refusal.status()),
             SubmitError::Settings(_) => None,
-            SubmitError::Succession(_) => Some(StatusCode::CONFLICT),
+            SubmitError::Succession(_) => Some(ErrorCode::SuccessionBlocked),
             SubmitError::Store(error) => return Self::of_store(error),
         };
-        Self::new(status.unwrap_or(StatusCode::BAD_REQUEST), orama_failure::chain(&error))
+        Self::coded(code.unwrap_or(ErrorCode::BadRequest), orama_failure::chain(&error))
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::NodeUpdateRequest;
 use orama_protocol::update::{Release, RollbackRequest, UpdateOrder, UpdateRequest};
 
@@ -57,7 +58,7 @@ pub async fn order(
             "the agent of {} is older than OS updates: write a newer image to its disk",
             node.node_id
         );
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, what));
+        return Err(ApiError::coded(ErrorCode::NotImplemented, what));
     }
     pass(reply)
 }
@@ -75,7 +76,7 @@ pub async fn rollback(
     let reply = rollouts.roll_back(&agents, &node, force).await?;
     if is_unknown(&reply) {
         let what = "the node's agent is older than this command; publish a fixed release";
-        return Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, what));
+        return Err(ApiError::coded(ErrorCode::NotImplemented, what));
     }
     pass(reply)
 }
@@ -99,7 +100,7 @@ async fn ready(
     rollouts.see(&node.node_id, looked.as_ref().ok());
     if let Err(why) = looked {
         let what = format!("cannot find out which release is ready: {why}");
-        return Err(ApiError::new(StatusCode::BAD_GATEWAY, what));
+        return Err(ApiError::coded(ErrorCode::NodeUnreachable, what));
     }
     let release = rollouts.ready(&node.node_id);
     if let Some(release) = release.as_ref().filter(|_| !force)
@@ -112,7 +113,7 @@ async fn ready(
             ),
             Obstacle::Doubt(why) => format!("release {version} {why}; or force it"),
         };
-        return Err(ApiError::new(StatusCode::CONFLICT, what));
+        return Err(ApiError::coded(ErrorCode::ReleaseStopped, what));
     }
     Ok(release)
 }
@@ -144,7 +145,7 @@ pub async fn rollout(
     };
     if !rollouts.is_enabled() {
         let what = "cannot control rollouts: this gateway has no [mesh] section";
-        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, what));
+        return Err(ApiError::coded(ErrorCode::Unavailable, what));
     }
     if paused && version.as_ref().is_some_and(|version| !rollouts.has_seen(version)) {
         // A new leader has not polled the nodes yet.
@@ -163,7 +164,7 @@ pub async fn rollout(
         } else {
             format!("no release {version} is stopped")
         };
-        return Err(ApiError::new(StatusCode::NOT_FOUND, what));
+        return Err(ApiError::coded(ErrorCode::UnknownRelease, what));
     }
     tracing::info!(%order, version, "an operator changed the rollout");
     Ok(HttpResponse::Ok().json(rollouts.report()))

@@ -73,6 +73,7 @@ async fn a_node_is_enrolled_from_hello_to_confirmed() {
     assert_eq!(gateway.repeat_enroll("ZZZZ2345", &invite, "203.0.113.7").await.0, 401);
     let (status, body) = gateway.enroll(CODE, &invite, "203.0.113.7").await;
     assert_eq!((status.as_u16(), &body["error"]), (401, &json!("the invite token was already used")));
+    assert_eq!(body["code"], "invite_unusable");
     let (status, body) = gateway.enroll(CODE, &gateway.invite().await, "203.0.113.7").await;
     assert_eq!((status.as_u16(), &body["error"]), (404, &json!("no node is waiting with this code")));
 

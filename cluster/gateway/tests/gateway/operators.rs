@@ -6,13 +6,14 @@ use crate::harness::{FakeNode, Gateway, eventually, public_key, read};
 use actix_web::http::{Method, StatusCode};
 use orama_gateway::api::{Access, PUBLIC_ROUTES};
 use orama_protocol::enroll::NodeMessage;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::OperatorRole;
 use serde_json::{Value, json};
 
 fn is_error(body: &Value) -> bool {
     body["error"].is_string()
         && body["detail"] == body["error"]
-        && body["status"].is_u64()
+        && ErrorCode::ALL.iter().any(|code| body["code"] == code.name() && body["status"] == code.status())
         && body["type"] == "about:blank"
 }
 

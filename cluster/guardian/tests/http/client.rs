@@ -14,6 +14,7 @@ use std::time::Duration;
 use actix_web::dev::ServerHandle;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use orama_protocol::errors::ErrorCode;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use vault_guardian::{Clock, Config, serve};
@@ -52,10 +53,12 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The text of `{"error": "..."}`, which must be all there is.
+    /// The message of a refusal, which must come with a code of its status and nothing else.
     pub fn error(&self) -> &str {
         let members = self.body.as_object().unwrap_or_else(|| panic!("{} {}", self.status, self.body));
-        assert_eq!(members.len(), 1, "{}", self.body);
+        assert_eq!(members.len(), 2, "{}", self.body);
+        let code = ErrorCode::ALL.iter().find(|code| members["code"] == code.name());
+        assert_eq!(code.map(|code| code.status()), Some(self.status), "{}", self.body);
         members["error"].as_str().unwrap()
     }
 }

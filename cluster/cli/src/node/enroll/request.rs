@@ -7,6 +7,7 @@ use orama_mesh::PublicKey;
 use orama_protocol::enroll::{
     Admission, EnrollRequest, EnrollResponse, GATEWAY_PATH, GatewayIntroduction, PLACE_PATH, RegistrationCode,
 };
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::RecoveryEscrow;
 use orama_wallet::Address;
 use orama_wallet::owner::Owner;
@@ -131,8 +132,8 @@ impl Enrollment<'_> {
                 .next(format!("flash an image from `orama image customize IMAGE --owner {owner}`")));
         };
         let is_introduced =
-            self.introduce(shown, Some(&current), false).map_err(|failure| match failure.exit {
-                Exit::Unauthorized if failure.what().contains("401: signature") => {
+            self.introduce(shown, Some(&current), false).map_err(|failure| match failure.code {
+                Some(ErrorCode::SignatureRejected) => {
                     failure.next("the node's image does not support signed invites: flash a newer one")
                 }
                 _ => failure,
@@ -266,9 +267,8 @@ fn fetch_code(
 fn refused(error: CallError, ip: Ipv4Addr) -> Failure {
     let doing = format!("cannot enroll the node at {ip}");
     let next = match &error {
-        CallError::Status { status: 401 | 403, .. } => {
-            "the invite is wrong, used or expired: create a new one with `orama node invite`"
-        }
+        CallError::Status { code: ErrorCode::InviteInUse, .. } => ErrorCode::InviteInUse.next_step(),
+        CallError::Status { status: 401 | 403, .. } => ErrorCode::InviteUnusable.next_step(),
         CallError::Status { status: 404, .. } => {
             "no node with this code is waiting at the gateway: check the code, and that the node can reach the gateway"
         }

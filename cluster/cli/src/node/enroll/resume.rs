@@ -8,6 +8,7 @@ use orama_protocol::ENROLL_PORT;
 use orama_protocol::agent::Status;
 use orama_protocol::claim::UNCLAIMED_STATUS;
 use orama_protocol::enroll::{EnrollResponse, RegistrationCode};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::{EnrollmentState, InvitedNode};
 use orama_protocol::states::RecoveryState;
 
@@ -153,7 +154,9 @@ impl Enrollment<'_> {
         let (ip, by) = (self.machine.ip, text::printable(&by.node_id, 64));
         let what =
             format!("cannot enroll the node at {ip}: the invite was already used for another machine, {by}");
-        Failure::new(Exit::Unauthorized, what).next("create a new one with `orama node invite`")
+        Failure::new(Exit::Unauthorized, what)
+            .with_code(ErrorCode::InviteUnusable)
+            .next("create a new one with `orama node invite`")
     }
 
     /// The running member at the node's address. With another port, several machines may share that address.

@@ -287,6 +287,9 @@ impl Target<'_> {
                     .post(&format!("{ROLLBACK_PATH}?node_id={id}"), &request),
             };
             let refusal = |error: CallError| {
+                if error.code().is_some_and(|code| !code.is_general() && code.exit() == Exit::Failed) {
+                    return Ok(Err(error.into_failure(&doing)));
+                }
                 let next = format!("see `{}`", suggest::command(&["node", "update", id]));
                 Ok(Err(error.with_next(&doing, Exit::Failed, &next)))
             };

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
+use orama_protocol::errors::ErrorCode;
 
 use super::*;
 
@@ -177,4 +178,23 @@ fn every_suggested_command_parses() {
             "{name}"
         );
     }
+}
+
+#[test]
+fn the_next_step_of_every_error_code_names_only_valid_commands_and_pages() {
+    let (mut cli, root) = (crate::command(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+    let (mut commands, mut pages) = (0, 0);
+    for code in ErrorCode::ALL {
+        for command in code.next_step().split('`').skip(1).step_by(2) {
+            let words = Vec::from_iter(command.split(' ').map(String::from));
+            assert_eq!(words[0], "orama", "{code:?}");
+            parse(&mut cli, &words).unwrap_or_else(|error| panic!("{code:?}: `{command}`: {error}"));
+            commands += 1;
+        }
+        for page in code.next_step().split(' ').filter(|word| word.starts_with("docs/")) {
+            assert!(root.join(page).is_file(), "{code:?}: {page}");
+            pages += 1;
+        }
+    }
+    assert!(commands > 20 && pages > 5, "only {commands} commands and {pages} pages were found");
 }

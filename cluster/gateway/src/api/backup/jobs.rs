@@ -4,7 +4,6 @@ use std::convert::Infallible;
 use std::io::{Error, ErrorKind, Read};
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use actix_web::web::{Bytes, Data, Payload};
 use actix_web::{HttpRequest, HttpResponse};
 use futures_util::StreamExt as _;
@@ -13,6 +12,7 @@ use orama_backup::pins::Pin;
 use orama_config::statement::Authority;
 use orama_protocol::agent::CommandResponse;
 use orama_protocol::backup::{BackupStatus, RestoreRequest, SwitchRequest};
+use orama_protocol::errors::ErrorCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::sync::mpsc::{self, Receiver};
@@ -48,12 +48,12 @@ fn failed(error: Error) -> ApiError {
     {
         return ApiError::of_store(error);
     }
-    let status = match error.kind() {
-        ErrorKind::InvalidInput | ErrorKind::InvalidData => StatusCode::BAD_REQUEST,
-        ErrorKind::WouldBlock => StatusCode::SERVICE_UNAVAILABLE,
-        _ => StatusCode::CONFLICT,
+    let code = match error.kind() {
+        ErrorKind::InvalidInput | ErrorKind::InvalidData => ErrorCode::BadRequest,
+        ErrorKind::WouldBlock => ErrorCode::Unavailable,
+        _ => ErrorCode::Conflict,
     };
-    ApiError::new(status, orama_failure::chain(&error))
+    ApiError::coded(code, orama_failure::chain(&error))
 }
 
 fn done(status: &str) -> HttpResponse {
@@ -109,8 +109,8 @@ pub async fn begin(
 ) -> Result<HttpResponse, ApiError> {
     let RestoreRequest { statement } = request::json(&request::body(payload).await?)?;
     statements.store(Statements::authority).await?.verify(&statement).map_err(|refusal| {
-        let status = StatusCode::from_u16(refusal.status()).unwrap_or(StatusCode::FORBIDDEN);
-        ApiError::new(status, format!("cannot accept the statement: {refusal}"))
+        let code = ErrorCode::of_statement(refusal.status()).unwrap_or(ErrorCode::StatementRejected);
+        ApiError::coded(code, format!("cannot accept the statement: {refusal}"))
     })?;
     let order = orama_config::statement::body(&statement)
         .map_err(|error| ApiError::bad_request(error.to_string()))?;

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use actix_web::http::{StatusCode, header};
+use actix_web::http::header;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::Redacted;
+use orama_protocol::errors::ErrorCode;
 use orama_wallet::{open_between, seal_between};
 use zeroize::Zeroizing;
 
@@ -36,8 +37,7 @@ pub async fn operator(request: &HttpRequest) -> Result<Operator, ApiError> {
 pub fn start(identity: &Identity, credential: &Redacted) -> Result<HttpResponse, ApiError> {
     let until = (now() + SESSION_SECONDS).to_string();
     let sealed = seal_between(&identity.cookie_key, until.as_bytes(), credential.expose().as_bytes());
-    let sealed =
-        sealed.map_err(|_| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "cannot seal the cookie"))?;
+    let sealed = sealed.map_err(|_| ApiError::coded(ErrorCode::Internal, "cannot seal the cookie"))?;
     Ok(redirect_home(&format!("{until}.{sealed}"), SESSION_SECONDS))
 }
 
@@ -68,7 +68,7 @@ impl Form {
             .and_then(|origin| origin.strip_prefix("https://"))
             .is_none_or(|it| Some(it) != host(request))
         {
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "this form was sent from another site"));
+            return Err(ApiError::coded(ErrorCode::Forbidden, "this form was sent from another site"));
         }
         Ok(Self::parse(&request::body(payload).await?))
     }

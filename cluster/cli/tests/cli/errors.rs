@@ -1,0 +1,48 @@
+//! Exit statuses and next steps, for refusals with a code and for those of earlier releases.
+
+use std::net::TcpListener;
+
+use orama_protocol::errors::ErrorCode;
+use serde_json::Value;
+
+use crate::support::{FakeGateway, Orama, closed_port, coded, error};
+
+const RESTART: [&str; 5] = ["node", "restart", "node-10.0.0.4", "--service", "web"];
+
+#[test]
+fn a_refusal_is_reported_with_the_code_and_the_exit_status_of_the_table() {
+    use ErrorCode::{AgentFailed, AgentTokenRejected, NodeLocked, PermissionDenied, UnknownNode};
+    for code in [UnknownNode, PermissionDenied, NodeLocked, AgentFailed, AgentTokenRejected] {
+        let gateway = FakeGateway::answering(coded(code, "over the disruption budget"));
+        let ran = Orama::new().at(&gateway, &["--json", "node", "refusals", "node-10.0.0.4"]);
+        let failure: Value = serde_json::from_str(&ran.err).unwrap();
+        assert_eq!((ran.code, &failure["code"]), (code.exit() as i32, &code.name().into()), "{ran:?}");
+        // A suggested command also gets the flags that select this cluster.
+        let step_end = code.next_step().rsplit("orama ").next().unwrap();
+        assert!(failure["next"].as_str().unwrap().ends_with(step_end), "{ran:?}");
+    }
+}
+
+#[test]
+fn an_unknown_service_gets_no_hint_about_node_ids() {
+    let message = "there is no service web on this node";
+    for refusal in [coded(ErrorCode::UnknownService, message), error(404, message)] {
+        let ran = Orama::new().at(&FakeGateway::answering(refusal), &RESTART);
+        assert!(ran.code == 5 && ran.err.contains("lists a node's services"), "{ran:?}");
+        assert!(!ran.err.contains("their ids"), "{ran:?}");
+    }
+    let ran = Orama::new().at(&FakeGateway::answering(error(404, "no node node-10.0.0.4")), &RESTART);
+    assert!(ran.code == 5 && ran.err.contains("node list` lists the nodes and their ids"), "{ran:?}");
+}
+
+#[test]
+fn a_refused_connection_is_not_blamed_on_a_firewall() {
+    let stopped = TcpListener::bind("127.77.255.1:0").unwrap().local_addr().unwrap();
+    for (url, step) in [
+        (format!("https://{stopped}"), "start it with `orama dev up --detach`"),
+        (format!("https://127.0.0.1:{}", closed_port()), "nothing listens there"),
+    ] {
+        let ran = Orama::new().run(&["status", "--gateway", &url, "--api-key-file", "api.key"], "");
+        assert!(ran.code == 3 && ran.err.contains(step) && !ran.err.contains("firewall"), "{ran:?}");
+    }
+}

@@ -1,0 +1,81 @@
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::*;
+
+fn received(status: u16, body: serde_json::Value) -> ErrorCode {
+    serde_json::from_value::<ErrorResponse>(body).unwrap().code(status)
+}
+
+#[test]
+fn every_code_has_its_own_name_and_survives_the_wire() {
+    let names = BTreeSet::from_iter(ErrorCode::ALL.iter().map(|code| code.name()));
+    assert_eq!(names.len(), ErrorCode::ALL.len());
+    for &code in ErrorCode::ALL {
+        assert_eq!(received(code.status(), json!(ErrorResponse::new(code, "no"))), code);
+    }
+}
+
+#[test]
+fn a_released_peer_reads_the_message_beside_the_code() {
+    let sent = json!(ErrorResponse::new(ErrorCode::NodeLocked, "it is locked"));
+    assert_eq!(sent, json!({ "error": "it is locked", "code": "node_locked" }));
+    assert_eq!(serde_json::from_value::<crate::ErrorBody>(sent).unwrap().error, "it is locked");
+}
+
+#[test]
+fn exit_statuses_are_those_that_releases_derived_from_the_http_status() {
+    for &code in ErrorCode::ALL {
+        let released = match code.status() {
+            // `node logs` and `node refusals` took every 400 for an unknown service.
+            _ if code == ErrorCode::InvalidService => Exit::NotFound,
+            401 | 403 => Exit::Unauthorized,
+            404 => Exit::NotFound,
+            502 | 504 => Exit::Unreachable,
+            _ => Exit::Failed,
+        };
+        assert_eq!(code.exit(), released, "{code:?}");
+    }
+}
+
+#[test]
+fn the_message_is_ignored_if_there_is_a_code() {
+    let over_budget = format!("{}: no", crate::gateway::OVER_BUDGET);
+    for (code, expected) in [
+        (json!(null), ErrorCode::OverBudget),
+        (json!("last_copy"), ErrorCode::LastCopy),
+        (json!("from_a_later_release"), ErrorCode::Conflict),
+        (json!("unknown_node"), ErrorCode::Conflict),
+    ] {
+        assert_eq!(received(409, json!({ "error": over_budget, "code": code })), expected, "{code}");
+    }
+}
+
+#[test]
+fn the_messages_of_released_peers_get_their_codes() {
+    use ErrorCode::*;
+    let unsigned = "the command to power off needs the signature of the node's owner";
+    for (message, code) in [
+        ("service must be one of agent, rqlite, or all", InvalidService),
+        ("the invite token was already used", InviteUnusable),
+        ("the invite token has expired", InviteUnusable),
+        ("the invite token is being used by another enrollment right now", InviteInUse),
+        ("the API key is wrong", Unauthorized),
+        (&format!("{unsigned}, 0x7E5F, for this boot of node-10.0.0.2"), OwnerSignatureNeeded),
+        (&format!("{unsigned}, 1 of the wallets 0x7E5F, for this boot"), SuccessorSignatureNeeded),
+        ("there is no service nope on this node", UnknownService),
+        ("no node is waiting with this code", UnknownRegistrationCode),
+        ("no node reports a release 1.2.0", UnknownRelease),
+        ("no node node-10.0.0.9", UnknownNode),
+        ("there is no node with this id", UnknownNode),
+        ("there is nothing at this path", NotFound),
+        ("cannot change the owner now: that needs a finalized release", SuccessionBlocked),
+        ("the other slot is empty; publish a fixed release", NoRollbackTarget),
+        ("the node refused the configuration: this statement has 6 lines, not 7", SealingKeyUnsupported),
+    ] {
+        assert_eq!(ErrorCode::of_uncoded(code.status(), message), code, "{message}");
+    }
+    assert_eq!([418, 507].map(ErrorCode::of_status), [BadRequest, Internal]);
+    assert_eq!(ErrorCode::of_enrollment_failure("peer 3 has no key"), EnrollmentRefused);
+}
