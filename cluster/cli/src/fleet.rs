@@ -240,13 +240,13 @@ pub mod tests {
     fn the_verdict_counts_with_the_worst() {
         for (all, down, answer, expected) in [
             (0, 0, 0, "no nodes yet; make an invite with `orama node invite`"),
-            (1, 0, 5, "1 of 1 nodes healthy, none may fail"),
-            (2, 0, 5, "2 of 2 nodes healthy, none may fail"),
+            (1, 0, 5, "1 of 1 nodes healthy, no redundancy: one failure can cause an outage"),
+            (2, 0, 5, "2 of 2 nodes healthy, no redundancy: one failure can cause an outage"),
             (3, 0, 5, "3 of 3 nodes healthy, any one may fail"),
             (6, 0, 5, "6 of 6 nodes healthy, any 2 may fail"),
             (6, 1, 4, "5 of 6 nodes healthy, any one may fail"),
-            (6, 0, 3, "6 of 6 nodes healthy, none may fail"),
-            (6, 4, 1, "2 of 6 nodes healthy, none may fail"),
+            (6, 0, 3, "6 of 6 nodes healthy, no redundancy: one failure can cause an outage"),
+            (6, 4, 1, "2 of 6 nodes healthy, no redundancy: one failure can cause an outage"),
             (250, 0, 5, "250 of 250 nodes healthy, any 2 may fail"),
         ] {
             assert_eq!(verdict(&report(all, down, answer)), expected);

@@ -84,6 +84,7 @@ async fn the_fleet_page_in_a_browser() {
     gateway.run().await;
     eventually("the alarm", async || gateway.report().await.alarms.pop()).await;
     let (_, reader) = gateway.post("/v1/operator/key", json!({ "name": "wall", "role": "read" })).await;
+    assert_eq!(gateway.post("/v1/operator/key", json!({ "name": "<i>x</i>", "role": "read" })).await.0, 400);
 
     let mut browser = Command::new(PYTHON);
     browser.arg("tests/page.py").args([
@@ -111,7 +112,7 @@ async fn the_fleet_page_in_a_browser() {
         decisions(&guardians[0]).into_iter().map(|(_, body)| body["decision"].clone()).collect();
     decided.dedup();
     assert_eq!(decided, ["approve", "revoke"]);
-    let orders = registry.audit_after(2).unwrap().into_iter().filter(|entry| entry.answers == 0);
+    let orders = registry.audit_after(4).unwrap().into_iter().filter(|entry| entry.answers == 0);
     assert_eq!(
         orders.map(|entry| entry.who).collect::<Vec<_>>(),
         ["wall", "first", &format!("wallet {}", owner.public_key().address())]

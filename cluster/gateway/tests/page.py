@@ -1,5 +1,6 @@
 """Drives the fleet page by keyboard and saves screenshots. host_people.rs provides the cluster and the wallet's key."""
 import json
+import re
 import ssl
 import sys
 import urllib.error
@@ -68,6 +69,11 @@ def rows() -> list[str]:
     return [cell.text for cell in browser.find_elements("css selector", "tbody th")]
 
 
+def cells(column: str) -> list[str]:
+    """Read in one step, as a refresh may replace the elements."""
+    return browser.execute_script("return [...document.querySelectorAll(`td[data-name='${arguments[0]}']`)].map((cell) => cell.innerText)", column)
+
+
 def fits(name: str, width: int, height: int) -> None:
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", {"width": width, "height": height, "deviceScaleFactor": 1, "mobile": False})
     assert browser.execute_script("return document.documentElement.scrollWidth") <= width, name
@@ -114,6 +120,13 @@ with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
     browser.get(url)
     assert browser.title.startswith("mainnet")
     sees("s ago")  # when the stolen node was last seen
+    assert cells("ADDRESS") and all(re.fullmatch(r"[0-9.]+\nmesh [0-9.]+", cell) for cell in cells("ADDRESS")), cells("ADDRESS")
+    sees("1 node is fetching 1.3.0")
+    sees("No backups are scheduled")
+    # Each command has one row, the newest first, and a caller's markup stays text.
+    assert [cell.split()[0] for cell in cells("COMMAND")] == ["node/approve", "node/approve", "operator/key", "operator/key"], cells("COMMAND")
+    assert [cell[:3] for cell in cells("OUTCOME")] == ["200", "403", "400", "200"], cells("OUTCOME")
+    assert "<i>x</i>" in cells("COMMAND")[2] and not browser.find_elements("css selector", "main i")
     fits("page", 1200, 940)
 
     reach("Filter nodes")
@@ -133,6 +146,8 @@ with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
     sees("It was me")
     sees("Cannot read the log")
     fits("page-node-unreachable", 1200, 700)
+    browser.get(f"{url}/page/node/nowhere")
+    sees("Next: orama node list lists the nodes")
 
     # Windows, which all stay visible. A browser opens at most six connections to a host.
     first = browser.current_window_handle

@@ -174,7 +174,7 @@ impl Body for Restore {
     const KIND: &'static str = "restore";
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct BackupStatus {
     pub cluster_id: String,
     /// Address of the key with which this cluster signs manifests.

@@ -25,7 +25,7 @@ pub fn verdict(report: &FleetReport) -> String {
     let (all, well) = (nodes(report).count(), nodes(report).filter(|node| is_well(node)).count());
     let may_fail = match may_fail(report) {
         _ if all == 0 => return "no nodes yet; make an invite with `orama node invite`".into(),
-        0 => "none may fail".into(),
+        0 => "no redundancy: one failure can cause an outage".into(),
         1 => "any one may fail".into(),
         more => format!("any {more} may fail"),
     };

@@ -1,6 +1,7 @@
 //! The fleet page: sign-in, the fleet overview, the node view, approving and revoking.
 //! Everything works with plain forms; the script adds live updates and the browser's wallet.
 
+mod activity;
 mod node;
 mod node_view;
 mod session;
@@ -33,6 +34,7 @@ use crate::controllers::fleet::Fleet;
 use crate::controllers::membership::Membership;
 use crate::controllers::operators::Operators;
 use crate::registry::{Blocking as _, Registry};
+use activity::Activity;
 use node::Details;
 use session::Form;
 
@@ -72,9 +74,13 @@ impl From<ApiError> for PageError {
 
 impl ResponseError for PageError {
     fn error_response(&self) -> HttpResponse {
-        let ApiError { status, message, .. } = &self.0;
-        let content = if *status == StatusCode::UNAUTHORIZED { view::sign_in } else { view::failure };
-        page(*status, None, content(message))
+        let ApiError { status, message, code } = &self.0;
+        let content = if *status == StatusCode::UNAUTHORIZED {
+            view::sign_in(message)
+        } else {
+            view::failure(message, *code)
+        };
+        page(*status, None, content)
     }
 }
 
@@ -108,7 +114,8 @@ async fn show_fleet(request: HttpRequest) -> Answer {
     let operator = session::operator(&request).await?;
     let filter = Form::parse(request.query_string().as_bytes()).get("q").unwrap_or_default();
     let reply = report(&request).await?;
-    Ok(page(StatusCode::OK, reply.report.cluster.as_ref(), view::home(&operator, &reply, &filter)))
+    let activity = Activity::fetch(&request, &reply.report).await?.show(&reply.report);
+    Ok(page(StatusCode::OK, reply.report.cluster.as_ref(), view::home(&operator, &reply, &filter, &activity)))
 }
 
 async fn show_node(

@@ -28,6 +28,7 @@ pub fn show(
             h1 { (name) " " span.good[is_well(node)].bad[!is_well(node)] { (state) } }
             p.faint {
                 "Last seen " (view::last_seen(node, &report.at)) " · public address " (node.public_ip)
+                " · mesh address " (node.wg_ip)
                 @if !node.labels.is_empty() { " · labels " (node.labels.join(", ")) }
             }
             section aria-label="Needs attention" {

@@ -4,6 +4,7 @@
 use maud::{DOCTYPE, Markup, html};
 use orama_protocol::age::ReportWithAges;
 use orama_protocol::cluster::ClusterInfo;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::fleet::{COLUMNS, is_well, nodes, row, span, verdict};
 use orama_protocol::gateway::{Alarm, Decision, FleetReport, LeaveWait, NodeReport, OperatorRole};
 use orama_protocol::roles::NodeRole;
@@ -52,18 +53,24 @@ pub fn sign_in(problem: &str) -> Markup {
     }
 }
 
-pub fn failure(message: &str) -> Markup {
-    html! { h1.bad { "The request failed" } p #problem { (with_code(message)) } a href="/" { "Back to the fleet" } }
+pub fn failure(message: &str, code: ErrorCode) -> Markup {
+    html! {
+        h1.bad { "The request failed" }
+        p #problem { (with_code(message)) }
+        p #next { "Next: " (with_code(code.next_step())) }
+        a href="/" { "Back to the fleet" }
+    }
 }
 
-pub fn home(operator: &Operator, reply: &ReportWithAges, filter: &str) -> Markup {
+pub fn home(operator: &Operator, reply: &ReportWithAges, filter: &str, activity: &Markup) -> Markup {
     html! {
         div data-live { (summary(operator, reply)) }
         form #filter role="search" {
-            label { "Filter nodes" input name="q" type="search" value=(filter) placeholder="Name, label, state or version"; }
+            label { "Filter nodes" input name="q" type="search" value=(filter) placeholder="Name, address, label or state"; }
             noscript { button { "Apply" } }
         }
         div data-live { (table(&reply.report, filter)) }
+        div data-live { (activity) }
         (footer(operator))
     }
 }
@@ -97,9 +104,10 @@ pub fn summary(operator: &Operator, reply: &ReportWithAges) -> Markup {
 pub fn table(report: &FleetReport, filter: &str) -> Markup {
     let shown: Vec<_> = nodes(report).filter(|node| matches(node, filter)).collect();
     let all = nodes(report).count();
+    let columns = [&[COLUMNS[0], "ADDRESS"][..], &COLUMNS[1..], &["UPDATE", "LAST SEEN"]].concat();
     html! {
         table {
-            thead { tr { @for name in COLUMNS.iter().chain(&["UPDATE", "LAST SEEN"]) { th scope="col" { (name) } } } }
+            thead { tr { @for name in columns { th scope="col" { (name) } } } }
             tbody { @for node in &shown { (line(node, &report.at)) } }
         }
         p.faint {
@@ -152,6 +160,7 @@ fn line(node: &NodeReport, now: &str) -> Markup {
                 a href={ "/page/node/" (node.node_id) } { (name) }
                 @for label in &node.labels { " " small.faint { (label) } }
             }
+            td data-name="ADDRESS" { span { (node.public_ip) br; small.faint { "mesh " (node.wg_ip) } } }
             @for (cell, name) in cells.iter().zip(&COLUMNS[1..]) { td data-name=(name) { (format!("{cell:.300}")) } }
             td data-name="UPDATE" { @if let Some(update) = update { (update) } @else { "-" } }
             td data-name="LAST SEEN" { (last_seen(node, now)) }
@@ -159,13 +168,19 @@ fn line(node: &NodeReport, now: &str) -> Markup {
     }
 }
 
-/// By the gateway's clock, not the browser's.
 pub fn last_seen(node: &NodeReport, now: &str) -> Markup {
-    let seconds = |time: &str| time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second);
-    let age = |seen: &str| Some(u64::try_from(seconds(now)? - seconds(seen)?).unwrap_or(0));
-    match node.last_seen.as_deref().and_then(|seen| Some((seen, age(seen)?))) {
+    match &node.last_seen {
         _ if node.reachable => html! { "now" },
-        Some((seen, age)) => html! { time datetime=(seen) title=(seen) { (span(age)) " ago" } },
+        Some(seen) => ago(seen, now),
+        None => html! { "unknown" },
+    }
+}
+
+/// Shows how long ago an RFC 3339 time was. `now` is the gateway's time, as the browser's clock may be wrong.
+pub fn ago(then: &str, now: &str) -> Markup {
+    let seconds = |time: &str| time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second);
+    match seconds(now).zip(seconds(then)).map(|(now, then)| u64::try_from(now - then).unwrap_or(0)) {
+        Some(age) => html! { time datetime=(then) title=(then) { (span(age)) " ago" } },
         None => html! { "unknown" },
     }
 }
@@ -197,7 +212,7 @@ pub fn decision(Decision { status, node_id, guardians }: &Decision, unreachable:
 }
 
 /// Text in backticks is a command.
-fn with_code(text: &str) -> Markup {
+pub fn with_code(text: &str) -> Markup {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 

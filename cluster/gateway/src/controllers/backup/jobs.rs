@@ -159,6 +159,24 @@ impl BackupJobs {
             let fresh = self.term.get_or_init(|| term.into()).clone() + own;
             challenge = Some(lock(&self.challenge).get_or_insert(fresh).clone());
         }
+        let schedule = self.schedule()?;
+        let key = Key::read(&self.registry, &self.config).ok();
+        Ok(BackupStatus {
+            cluster_id: self.registry.cluster().map(|cluster| cluster.id).unwrap_or_default(),
+            signer: target::keys(&self.registry).map(|keys| keys.signer().to_string()).unwrap_or_default(),
+            key_outdated: key.as_ref().is_some_and(Key::is_outdated),
+            recipient: key.map(|key| key.body.recipient),
+            interrupted_restore: self
+                .unfinished()?
+                .switching
+                .filter(|_| schedule.running.as_deref() != Some("restore")),
+            challenge: challenge.unwrap_or_default(),
+            ..schedule
+        })
+    }
+
+    /// The part of [`Self::status`] that describes the last, the running and the next backup. Blocks.
+    pub(crate) fn schedule(&self) -> std::result::Result<BackupStatus, SqlError> {
         let settings = default_if_damaged(self.registry.settings())?.backup;
         let history =
             settings.as_ref().map(|settings| target::history(&self.registry, settings)).transpose()?;
@@ -167,27 +185,14 @@ impl BackupJobs {
             .zip(history.as_ref())
             .and_then(|(settings, history)| history.due(target::interval(settings), now()));
         let History { last, failure, not_pruned, .. } = history.unwrap_or_default();
-        let running = lock(&self.running).as_ref().map(|(what, _)| (*what).to_owned());
-        let key = Key::read(&self.registry, &self.config).ok();
         Ok(BackupStatus {
-            cluster_id: self.registry.cluster().map(|cluster| cluster.id).unwrap_or_default(),
-            signer: target::keys(&self.registry).map(|keys| keys.signer().to_string()).unwrap_or_default(),
-            key_outdated: key.as_ref().is_some_and(Key::is_outdated),
-            recipient: key.map(|key| key.body.recipient),
             target: settings.map(|settings| settings.url()),
             last,
             failure,
             not_pruned,
             next: due.map(rfc3339),
-            interrupted_restore: self
-                .unfinished()?
-                .switching
-                .filter(|_| running.as_deref() != Some("restore")),
-            running,
-            challenge: challenge.unwrap_or_default(),
-            statement_cluster: String::new(),
-            owner: None,
-            successions: None,
+            running: lock(&self.running).as_ref().map(|(what, _)| (*what).to_owned()),
+            ..BackupStatus::default()
         })
     }
 
