@@ -12,7 +12,7 @@ use actix::{
 };
 use orama_protocol::agent::{LOG_LINES_MAX, ServiceState, ServiceStatus};
 
-use crate::facts::Facts;
+use crate::facts::{Facts, GATEWAY, REGISTRY};
 use crate::lifecycle::BootEvent;
 use crate::lifecycle::machine::Event;
 use crate::ports::Console;
@@ -232,6 +232,17 @@ impl ServicesActor {
         let waits = |name: &String| {
             awaits_peer_list && self.roster.plans.iter().any(|plan| plan.joins && plan.name == *name)
         };
+        let is_spawned = |name: &str| {
+            services
+                .get(name)
+                .is_some_and(|status| status.state != ServiceState::Preparing && status.pid.is_some())
+        };
+        // The gateway serves visitors and status without a registry, so it does not wait for a quorum. Its
+        // profile names the registry so that it stops first, and can release the leader lease.
+        if acknowledged.contains(REGISTRY) && is_spawned(REGISTRY) {
+            let gateway = order.iter_mut().filter(|node| node.name == GATEWAY);
+            gateway.for_each(|gateway| gateway.after.retain(|name| name != REGISTRY));
+        }
         for name in order::may_start(&order, requested, &settled) {
             if waits(&name) {
                 continue;
@@ -247,12 +258,8 @@ impl ServicesActor {
         }
         let all_requested = order.iter().all(|node| requested.contains(&node.name));
         // The boot does not wait for readiness: a running main process is enough. The status shows the rest.
-        let is_spawned_or_settled = |name: &str| {
-            settled.get(name).is_some_and(|settled| *settled)
-                || services
-                    .get(name)
-                    .is_some_and(|status| status.state != ServiceState::Preparing && status.pid.is_some())
-        };
+        let is_spawned_or_settled =
+            |name: &str| settled.get(name).is_some_and(|settled| *settled) || is_spawned(name);
         if all_requested && order.iter().all(|node| is_spawned_or_settled(&node.name)) {
             self.starting = None;
             let _ = self.to.boot.tell(BootEvent(Event::AllSpawned));

@@ -313,6 +313,29 @@ async fn services_start_in_order_and_stop_with_their_processes() {
 }
 
 #[actix::test]
+async fn only_the_gateway_starts_before_the_registry_is_ready() {
+    let port = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
+    let mut registry = plan("registry", &[]);
+    registry.readiness =
+        ReadinessPlan::Probe(ProbePlan::Tcp(Arc::new(move |vars| format!("{}:{port}", vars.wg_ip))));
+    registry.rules.ready_within = Some(Duration::from_secs(3600));
+    let sleep: &[&str] = &["/bin/sleep", "60"];
+    let house = house(
+        vec![registry, plan("gateway", &["registry"]), plan("other", &["registry"])],
+        &[("registry", sleep), ("gateway", sleep), ("other", sleep)],
+    );
+    house.start().await;
+    house.running("gateway").await;
+    let services = house.registry.facts.services();
+    assert!(services["registry"].pid.is_some());
+    assert_eq!(
+        ["registry", "other"].map(|name| services[name].state),
+        [ServiceState::Starting, ServiceState::Waiting]
+    );
+    house.stop_all().await;
+}
+
+#[actix::test]
 async fn a_killed_service_comes_back_with_another_process() {
     let house = house(vec![plan("olric", &[])], &[("olric", &["/bin/sleep", "60"])]);
     house.start().await;
