@@ -3,6 +3,8 @@
 //! lost to the services. Overwriting matters because libraries such as the HTTP server do not wipe their
 //! buffers, and a volume key may have passed through one.
 
+use std::ops::Range;
+
 /// The size above which a block gets its own mapping, which is unmapped when the block is freed. Setting it
 /// also fixes it: by default the allocator raises it to the largest block ever freed, and keeps smaller ones.
 const MAP_ABOVE_BYTES: libc::c_int = 128 << 10;
@@ -32,9 +34,83 @@ pub fn keep_little() -> Vec<String> {
     refused.map(|(name, ..)| format!("cannot set the allocator option {name}")).collect()
 }
 
+/// Gives up the memory that only the boot needed: the heap's free pages, and the agent's own code. The code
+/// stays in the page cache until a service needs the room, and what runs again is mapped again from there.
+pub(crate) fn release_boot_pages() -> std::io::Result<()> {
+    // SAFETY: `malloc_trim` takes an integer, and releases only pages that hold no allocated block.
+    unsafe { libc::malloc_trim(0) };
+    let program = std::fs::read_link("/proc/self/exe")?;
+    for range in unchanged_mappings(&std::fs::read_to_string("/proc/self/smaps")?, &program.to_string_lossy())
+    {
+        // SAFETY: The range is a whole mapping of the program's file. It is read-only and has no private copy
+        // of any page, so the next access reads the same bytes from the file.
+        if unsafe { libc::madvise(range.start as *mut _, range.len(), libc::MADV_DONTNEED) } != 0 {
+            return Err(std::io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the read-only mappings of `file` that have no changed page. Relocated data is read-only too, but
+/// would lose its addresses. proc_pid_smaps(5) describes the format.
+fn unchanged_mappings(smaps: &str, file: &str) -> Vec<Range<usize>> {
+    let (mut found, mut candidate, mut is_changed) = (Vec::new(), None, false);
+    for line in smaps.lines() {
+        let mut words = line.split_whitespace();
+        match (words.next().unwrap_or_default(), words.next()) {
+            ("Anonymous:" | "Swap:", kib) => is_changed |= kib != Some("0"),
+            // This is the last line of each mapping.
+            ("VmFlags:", _) => found.extend(candidate.take().filter(|_| !is_changed)),
+            (range, Some("r--p" | "r-xp")) if line.ends_with(&format!(" {file}")) => {
+                let address = |text| usize::from_str_radix(text, 16).ok();
+                candidate =
+                    range.split_once('-').and_then(|(start, end)| Some(address(start)?..address(end)?));
+                is_changed = false;
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_mappings_that_the_file_can_restore_are_released() {
+        let mapping = |start: usize, mode: &str, file: &str, anonymous: u32| {
+            let end = start + 0x1000;
+            format!(
+                "{start:x}-{end:x} {mode} 0 fd:00 7   {file}\nAnonymous: {anonymous} kB\nSwap: 0 kB\nVmFlags: rd\n"
+            )
+        };
+        let smaps = [
+            mapping(0x1000, "r--p", "/agent", 0),
+            mapping(0x2000, "r-xp", "/agent", 0),
+            mapping(0x3000, "r--p", "/agent", 4),
+            mapping(0x4000, "rw-p", "/agent", 0),
+            mapping(0x5000, "r--p", "/other/agent", 0),
+        ];
+        assert_eq!(unchanged_mappings(&smaps.concat(), "/agent"), [0x1000..0x2000, 0x2000..0x3000]);
+    }
+
+    #[test]
+    fn pages_that_were_read_once_are_released_and_can_be_read_again() {
+        use std::os::unix::fs::FileExt;
+        static READ_ONCE: [u8; 1 << 20] = [7; 1 << 20];
+        let middle = std::hint::black_box(&READ_ONCE[1 << 19]);
+        // The highest bit of a page's entry says whether the page is mapped.
+        let is_mapped = || {
+            let (mut entry, page) = ([0; 8], std::ptr::from_ref(middle) as u64 / 4096);
+            std::fs::File::open("/proc/self/pagemap").unwrap().read_exact_at(&mut entry, page * 8).unwrap();
+            u64::from_ne_bytes(entry) >> 63 == 1
+        };
+        assert!(*std::hint::black_box(middle) == 7 && is_mapped());
+        release_boot_pages().unwrap();
+        assert!(!is_mapped());
+        assert_eq!(*std::hint::black_box(middle), 7);
+    }
 
     #[test]
     fn the_allocator_takes_every_setting() {

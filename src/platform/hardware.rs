@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use orama_actors::boot::{GetStatus, ShutDown, press_power_button};
 use orama_actors::describe;
@@ -25,7 +26,7 @@ use crate::firewall::Firewall;
 use crate::image::Image;
 use crate::pid1::power::{self, End};
 use crate::pid1::watchdog::{FEED_EVERY, Watchdog};
-use crate::pid1::{button, orphans};
+use crate::pid1::{button, memory, orphans};
 use crate::ports::Wireguard;
 use crate::slots::DiskSlots;
 use crate::timings::Timings;
@@ -37,6 +38,8 @@ const DATA_PARTITION: u32 = 4;
 const TPM: &str = "/dev/tpmrm0";
 /// The random id that the kernel generates for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The time from spawning the services until they have usually started, and the key has been reshared.
+const BOOT_SETTLES_WITHIN: Duration = Duration::from_secs(30);
 
 pub struct Hardware {
     pub image: Image,
@@ -46,6 +49,7 @@ pub struct Hardware {
 impl Platform for Hardware {
     fn attend(&self, registry: &Registry) {
         attend(registry, Path::new("/dev/watchdog"), Path::new(button::DEVICES));
+        orama_runtime::spawn("boot-memory", release_memory_after_boot(registry.facts.clone()));
     }
 
     fn system(&self) -> Result<System, Failure> {
@@ -143,6 +147,16 @@ fn attend(registry: &Registry, watchdog: &'static Path, buttons: &'static Path) 
             let _ = boot.ask(ShutDown { exit: Exit::Reboot, why: "Ctrl-Alt-Del".into() }).await;
         }
     });
+}
+
+async fn release_memory_after_boot(facts: Facts) {
+    if facts.watch().wait_for(|node| node.phase == Phase::Running).await.is_err() {
+        return;
+    }
+    tokio::time::sleep(BOOT_SETTLES_WITHIN).await;
+    if let Err(error) = memory::release_boot_pages() {
+        tracing::warn!("cannot release the memory that the boot used: {error}");
+    }
 }
 
 fn follow_network(

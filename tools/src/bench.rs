@@ -170,6 +170,8 @@ struct Boot {
     uptime: f64,
     /// Agent start to all services spawned, on the node's clock.
     agent: f64,
+    /// Power-on to a node whose services are all ready, on the clock of this machine.
+    healthy: f64,
 }
 
 pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
@@ -222,9 +224,11 @@ fn enroll(scenario: &mut Scenario) -> Result<Enrolled, BenchError> {
     Ok(node)
 }
 
-/// Long after everything has started: what stays is what counts.
+/// The agent releases the memory of its boot after 30 s. By the time of this measurement its loops have all run
+/// again, and it has answered a request for its status.
 fn rss(scenario: &Scenario, node: &Enrolled) -> Result<String, BenchError> {
-    std::thread::sleep(Duration::from_secs(20));
+    std::thread::sleep(Duration::from_secs(90));
+    scenario.operator.status(&node.node_id)?;
     let bytes = scenario.operator.status(&node.node_id)?.agent.rss_bytes;
     Ok(limit(bytes, 12 << 20))
 }
@@ -316,6 +320,7 @@ fn measure(
             firmware.whole, direct.whole
         );
         samples.whole.push(firmware.whole);
+        samples.healthy.push(firmware.healthy);
         samples.share.push(firmware.agent / firmware.whole);
         samples.agent.push(firmware.agent);
         samples.direct_uptime.push(direct.uptime);
@@ -324,6 +329,7 @@ fn measure(
     }
     println!("\n{:<58} {:>8} {:>8} {:>8}", "", "least", "median", "most");
     println!("{}", line("power-on to all services, with firmware, s", &samples.whole));
+    println!("{}", line("  to all of them ready, s", &samples.healthy));
     println!("{}", line("agent start to all services, s", &samples.agent));
     println!("{}", line("  its share of the whole boot", &samples.share));
     println!("{}", line("kernel start to all services, s", &samples.direct_uptime));
@@ -347,8 +353,9 @@ fn boot_node(scenario: &mut Scenario, node: &Enrolled) -> Result<Boot, BenchErro
     let spawned = stamp(&scenario.machine.wait_for("orama: all services spawned", BOOT_LIMIT)?)?;
     let whole = power_on.elapsed().as_secs_f64();
     scenario.wait_healthy(&node.node_id)?;
+    let healthy = power_on.elapsed().as_secs_f64();
     switch_off(scenario, node)?;
-    Ok(Boot { whole, uptime: spawned, agent: spawned - agent })
+    Ok(Boot { whole, uptime: spawned, agent: spawned - agent, healthy })
 }
 
 /// Seconds from the kernel's start to an open volume.

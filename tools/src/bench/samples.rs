@@ -4,6 +4,7 @@
 pub struct Samples {
     pub whole: Vec<f64>,
     pub agent: Vec<f64>,
+    pub healthy: Vec<f64>,
     pub share: Vec<f64>,
     pub direct_uptime: Vec<f64>,
     pub floor: Vec<f64>,
