@@ -62,10 +62,9 @@ async fn a_start_that_waits_for_quorum_is_not_repeated_and_holds_up_no_other_ser
     let liveness = Some(LivenessPlan { probe: probe.clone(), interval, timeout, failures: 1 });
     let readiness = ReadinessPlan::Wait(probe, Duration::from_millis(200));
     let registry = ServicePlan { readiness, liveness, ..plan("registry", &[]) };
-    let house =
-        house(vec![registry, plan("gateway", &["registry"])], &[("registry", SLEEP), ("gateway", SLEEP)]);
+    let house = house(vec![registry, plan("app", &["registry"])], &[("registry", SLEEP), ("app", SLEEP)]);
     house.start().await;
-    house.running("gateway").await;
+    house.running("app").await;
     let waiting = house.wait("registry", |status| status.uptime_seconds >= Some(2)).await;
     assert!(waiting.is_unready() && waiting.reason.contains("leader does not exist"), "{waiting:?}");
     let was_ready = || house.registry.facts.run("registry").unwrap().ready.load(Ordering::Acquire);

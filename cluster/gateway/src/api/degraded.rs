@@ -150,6 +150,7 @@ pub async fn dispatch(
             return Ok(request.into_response(response));
         }
     }
+    standby.first_refresh().await;
     let why = standby.reason();
     request.extensions_mut().insert(Degraded(Arc::clone(standby)));
     let answer = if is_allowed { next.call(request).await } else { Ok(request.error_response(refusal(why))) };

@@ -28,6 +28,8 @@ const FILE_LIMIT_BYTES: u64 = 8 * 1024 * 1024;
 const REFRESH_EVERY: Duration = Duration::from_secs(3);
 /// The same during an outage, which only a refresh ends.
 const RETRY: Duration = Duration::from_millis(500);
+/// A gateway starts beside its node's registry. In this time that one, or else another node's, has answered.
+const FIRST_REFRESH_LIMIT: Duration = Duration::from_secs(5);
 /// An unchanged copy is written again this often, to record that it is still current.
 const CONFIRM_EVERY_SECONDS: u64 = 3600;
 /// An older copy authenticates only the owner's wallet: it may hold keys that were withdrawn long ago.
@@ -68,6 +70,7 @@ pub struct Standby {
     refreshing: Mutex<()>,
     /// Since when calls to the registry have failed.
     outage: watch::Sender<Option<Instant>>,
+    opened: Instant,
 }
 
 impl Standby {
@@ -92,6 +95,7 @@ impl Standby {
             state: Mutex::new(state),
             refreshing: Mutex::default(),
             outage,
+            opened: Instant::now(),
         }
     }
 
@@ -128,6 +132,16 @@ impl Standby {
         let mut outage = self.outage.subscribe();
         let Some(since) = *outage.borrow() else { return true };
         tokio::time::timeout_at(since + limit, outage.wait_for(Option::is_none)).await.is_ok()
+    }
+
+    /// Waits for the first refresh after a start, unless that takes too long. The file may hold a key that was
+    /// withdrawn while the node was off.
+    pub async fn first_refresh(&self) {
+        let mut outage = self.outage.subscribe();
+        let _too_late =
+            tokio::time::timeout_at(self.opened + FIRST_REFRESH_LIMIT, outage.wait_for(Option::is_none))
+                .await
+                .is_err();
     }
 
     /// Marks a report that was made from the copy. No node is healthy in it, so that older clients fail too.

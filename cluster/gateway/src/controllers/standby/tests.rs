@@ -54,6 +54,21 @@ fn the_copy_survives_a_restart_follows_withdrawals_and_ages() {
     assert!(!open(folder.path()).is_outdated(NOW + 2 * week), "an unchanged copy stays current");
 }
 
+#[actix_web::test]
+async fn a_request_waits_for_the_first_refresh_but_not_in_a_later_outage() {
+    use futures_util::FutureExt as _;
+    let folder = tempfile::tempdir().unwrap();
+    let mut standby = open(folder.path());
+    // The limit must not pass during the test, however slow the machine is.
+    standby.opened += Duration::from_secs(3600);
+    assert!(standby.first_refresh().now_or_never().is_none());
+    standby.set_outage(false);
+    assert!(standby.first_refresh().now_or_never().is_some());
+    standby.set_outage(true);
+    standby.opened = Instant::now() - FIRST_REFRESH_LIMIT;
+    standby.first_refresh().await;
+}
+
 /// A leader, and a replica that gets none of its writes.
 struct Lagging(Arc<dyn Sql>, Arc<dyn Sql>);
 
