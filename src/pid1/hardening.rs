@@ -36,7 +36,7 @@ const SETTINGS: [(&str, &str, &str); 30] = [
     (
         "net/ipv4/ip_local_port_range",
         "32768 65535",
-        "more than one service can take; those below are for services that listen",
+        "more than one service can leak; those below are for services that listen",
     ),
     ("net/ipv4/ip_local_reserved_ports", "51820", "WireGuard's port lies among them"),
     ("net/mptcp/enabled", "0", "port lists of profiles do not hold for MPTCP"),

@@ -66,7 +66,7 @@ seccomp = { mode = "enforce", sets = ["base", "files", "network", "daemon"] }
 "#;
 
 #[test]
-fn ten_thousand_idle_visitors_outlast_clients_that_never_read() {
+fn a_node_holds_ten_thousand_visitors_and_survives_clients_that_never_read() {
     let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).or_fail();
     setrlimit(Resource::RLIMIT_NOFILE, hard, hard).or_fail();
     let artifacts = Artifacts::from_environment().or_fail();
@@ -85,13 +85,13 @@ fn ten_thousand_idle_visitors_outlast_clients_that_never_read() {
 
     let idle = visit(owned, IDLE);
     print_memory(owned, "with the idle visitors");
+    idle.iter().for_each(|stream| ask(stream, b"?"));
     assert!(!has_alarm());
 
     let stalled = visit(owned, STALLED);
     stalled.iter().for_each(|mut stream| stream.write_all(DOWNLOAD).or_fail());
     owned.wait("the alarm", || has_alarm().then_some(()).ok_or("no alarm"));
     print_memory(owned, "with the stalled downloads too");
-    idle.iter().for_each(|stream| ask(stream, b"?"));
     visit(owned, 1);
     let status = owned.status(NODE).or_fail();
     assert_eq!(status.services["gateway"].pid, gateway, "the gateway was restarted: {status:?}");

@@ -14,6 +14,8 @@ const CONNECTION_BYTES: usize = 11 * 1024;
 const RESERVED_FILES: usize = 2192;
 /// This much memory stays free for the gateway's other work, or half of a smaller limit.
 const RESERVED_BYTES: usize = 96 << 20;
+/// A connection with waiting data counts as stalled once none of it has moved for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// A network that uses more than one part in this many loses its connections first.
 const FAIR_PARTS: usize = 8;
 /// One part in this many is freed at once, so that a full gateway does not choose for every new visitor.
@@ -47,8 +49,8 @@ impl Capacity {
     }
 
     /// Returns the indices of the connections to close. Those of networks beyond their fair share go first,
-    /// and within each of the two groups those that have been idle longest. If only memory is short,
-    /// connections without waiting data stay.
+    /// and within each of the two groups those that have been idle longest. If memory is short, stalled
+    /// connections go before idle ones. So a running transfer goes last.
     pub fn excess(&self, all: &[Usage]) -> Vec<usize> {
         let cost = |index: usize| CONNECTION_BYTES + all[index].queued_bytes;
         let network = |index: usize| networks(all[index].peer)[0];
@@ -63,13 +65,13 @@ impl Capacity {
         (0..all.len()).for_each(|index| *used.entry(network(index)).or_default() += weight(index));
         let fair = used.values().sum::<usize>() / FAIR_PARTS;
         let (mut open, mut closed) = (Vec::from_iter(0..all.len()), Vec::new());
-        open.sort_by_key(|index| Reverse(all[*index].idle));
+        let is_stalled = |usage: Usage| usage.queued_bytes > 0 && usage.idle >= STALLED_AFTER;
+        open.sort_by_key(|index| Reverse((is_memory_short && is_stalled(all[*index]), all[*index].idle)));
         let [most, most_bytes] = [self.connections, self.bytes].map(|limit| limit - limit / FREED_PARTS);
         for spared_bytes in [fair, 0] {
             open.retain(|&index| {
                 let used = used.entry(network(index)).or_default();
-                let goes = *used > spared_bytes
-                    && (count > most || (bytes > most_bytes && all[index].queued_bytes > 0));
+                let goes = *used > spared_bytes && (count > most || bytes > most_bytes);
                 if goes {
                     (*used, count, bytes) = (*used - weight(index), count - 1, bytes - cost(index));
                     closed.push(index);
@@ -122,5 +124,13 @@ mod tests {
         let all = Vec::from_iter(idle.chain([usage(251, 0, 6 * MIB)]));
         let closed = Capacity::new(192 * MIB, 8192).excess(&all);
         assert!(!closed.is_empty() && !closed.contains(&3000));
+    }
+
+    #[test]
+    fn idle_connections_make_room_for_the_data_of_running_downloads() {
+        let idle = (0..10_000).map(|number| usage((number % 200) as u8, 30, 0));
+        let all = Vec::from_iter(idle.chain((200..208).map(|network| usage(network, 0, 4 * MIB))));
+        let closed = Capacity::new(224 * MIB, 24_576).excess(&all);
+        assert!(closed.len() > 1000 && closed.iter().all(|index| *index < 10_000));
     }
 }

@@ -34,6 +34,9 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 const UNCOUNTED_BYTES: usize = 4096;
 const FLUSH_PAUSE: Duration = Duration::from_millis(250);
 
+/// The sum of `held_bytes` over all links of this process.
+static ALL_HELD_BYTES: AtomicUsize = AtomicUsize::new(0);
+
 thread_local!(static CHUNK: RefCell<Vec<u8>> = RefCell::new(vec![0; CHUNK_BYTES]));
 
 /// `SO_MEMINFO`: the first counters of `SK_MEMINFO_*` in linux/sock_diag.h.
@@ -169,6 +172,7 @@ struct Held<'a>(&'a AtomicUsize, usize);
 impl<'a> Held<'a> {
     fn new(total: &'a AtomicUsize, bytes: usize) -> Self {
         total.fetch_add(bytes, Relaxed);
+        ALL_HELD_BYTES.fetch_add(bytes, Relaxed);
         Self(total, bytes)
     }
 }
@@ -176,7 +180,13 @@ impl<'a> Held<'a> {
 impl Drop for Held<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(self.1, Relaxed);
+        ALL_HELD_BYTES.fetch_sub(self.1, Relaxed);
     }
+}
+
+/// Returns how much all links keep outside the kernel.
+pub fn all_held_bytes() -> usize {
+    ALL_HELD_BYTES.load(Relaxed)
 }
 
 fn tune(socket: &TcpStream) -> io::Result<()> {
@@ -248,5 +258,14 @@ mod tests {
         actix_rt::spawn(async move { tokio::io::copy(&mut peer, &mut tokio::io::sink()).await });
         orama_testing::wait::until("an empty queue", || queues(&socket)[1] == 0).await;
         assert_eq!(fitted(), UNSENT_BYTES);
+    }
+
+    #[test]
+    fn held_bytes_count_for_the_link_and_the_process() {
+        let own = AtomicUsize::new(0);
+        let held = Held::new(&own, 100);
+        assert!(own.load(Relaxed) == 100 && all_held_bytes() >= 100);
+        drop(held);
+        assert_eq!(own.load(Relaxed), 0);
     }
 }

@@ -11,7 +11,7 @@ use orama_runtime::lock;
 use tokio::time::{sleep, timeout};
 
 use super::capacity::Capacity;
-use super::link::Link;
+use super::link::{Link, all_held_bytes};
 
 /// The gateway's profile sets this to its memory limit on the node.
 const MEMORY_VARIABLE: &str = "ORAMA_MEMORY_BYTES";
@@ -113,9 +113,9 @@ impl Visitors {
                 return;
             }
             // Asking every socket takes long, and is needless while the whole machine has little data queued.
-            if machine_queued_bytes()
-                .is_none_or(|bytes| bytes > self.capacity.queue_bytes(table.open.len()) / 2)
-            {
+            if machine_queued_bytes().is_none_or(|bytes| {
+                bytes + all_held_bytes() > self.capacity.queue_bytes(table.open.len()) / 2
+            }) {
                 table.make_room(&self.capacity);
             }
             pause = MEASURE_EVERY.max(4 * orama_runtime::elapsed(began));
