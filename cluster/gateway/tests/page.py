@@ -119,7 +119,7 @@ with webdriver.Chrome(options=options, service=Service("/usr/bin/chromedriver"))
     browser.execute_cdp_cmd("Page.addScriptToEvaluateOnNewDocument", {"source": WALLET})
     browser.get(url)
     assert browser.title.startswith("mainnet")
-    sees("s ago")  # when the stolen node was last seen
+    until(lambda: any(cell.strip().endswith("s ago") for cell in cells("LAST SEEN")), "when the stolen node was last seen")
     assert cells("ADDRESS") and all(re.fullmatch(r"[0-9.]+\nmesh [0-9.]+", cell) for cell in cells("ADDRESS")), cells("ADDRESS")
     sees("1 node is fetching 1.3.0")
     sees("No backups are scheduled")

@@ -12,8 +12,8 @@ use orama_protocol::gateway::{FleetReport, RolloutRelease};
 use orama_protocol::update::UpdateState;
 
 use super::view::{ago, with_code};
-use crate::api::ApiError;
 use crate::api::request::data;
+use crate::api::{ApiError, degraded};
 use crate::clients::sql::SqlError;
 use crate::controllers::backup::BackupJobs;
 use crate::registry::{Blocking as _, Registry};
@@ -25,6 +25,8 @@ const ENTRIES_READ: u64 = 4 * COMMANDS_SHOWN as u64;
 
 /// What the overview needs besides the fleet report. An error says why that part is unavailable.
 pub struct Activity {
+    /// Why the gateway is degraded, if it is. It then knows nothing of a rollout.
+    degraded: Option<String>,
     backup: Result<BackupStatus, String>,
     /// The end of the audit log, oldest first.
     audit: Result<Vec<Entry>, String>,
@@ -32,9 +34,10 @@ pub struct Activity {
 
 impl Activity {
     pub async fn fetch(request: &HttpRequest, report: &FleetReport) -> Result<Self, ApiError> {
-        // The standby's copy of the registry has neither, and the registry itself would not answer.
-        if let Some(why) = &report.degraded {
-            return Ok(Self { backup: Err(why.clone()), audit: Err(why.clone()) });
+        // The standby's copy of the registry has none of the three, and the registry itself would not answer.
+        // A refresh may get a report from before the outage, so the request is checked too.
+        if let Some(why) = degraded::reason(request).or(report.degraded.as_deref()) {
+            return Ok(Self::unavailable(why));
         }
         let tail = |registry: &Registry| {
             registry.audit_after(registry.audit_head()?.number.saturating_sub(ENTRIES_READ))
@@ -42,16 +45,21 @@ impl Activity {
         let (jobs, registry) = (data::<BackupJobs>(request)?, data::<Registry>(request)?);
         let (backup, audit) = tokio::join!(jobs.store(BackupJobs::schedule), registry.store(tail));
         let message = |error: SqlError| ApiError::from(error).message;
-        Ok(Self { backup: backup.map_err(message), audit: audit.map_err(message) })
+        Ok(Self { degraded: None, backup: backup.map_err(message), audit: audit.map_err(message) })
+    }
+
+    fn unavailable(why: &str) -> Self {
+        Self { degraded: Some(why.to_owned()), backup: Err(why.to_owned()), audit: Err(why.to_owned()) }
     }
 
     pub fn show(&self, report: &FleetReport) -> Markup {
         let unavailable = |why: &String| html! { p.bad { "Unavailable: " (why) } };
+        let update = self.degraded.as_ref().map_or_else(|| update(report), unavailable);
         let backup = self.backup.as_ref().map_or_else(unavailable, |status| backup(status, &report.at));
         let audit = self.audit.as_ref().map_or_else(unavailable, |entries| commands(entries, &report.at));
         html! {
             .panels {
-                section #update { h2 { "Update" } (update(report)) }
+                section #update { h2 { "Update" } (update) }
                 section #backup { h2 { "Backup" } (backup) }
             }
             section #audit { h2 { "Recent commands" } (audit) }
@@ -59,9 +67,16 @@ impl Activity {
     }
 }
 
+/// A node that joined after the rollout never counts as updated, so the nodes' versions decide too. The
+/// version of an unreachable node may be unknown.
+fn is_unfinished(release: &RolloutRelease, report: &FleetReport) -> bool {
+    let runs_another = nodes(report).any(|node| !node.version.is_empty() && node.version != release.version);
+    release.stopped.is_some() || release.down > 0 || (release.updated < release.of && runs_another)
+}
+
 fn update(report: &FleetReport) -> Markup {
     let releases = report.rollout.iter().flat_map(|rollout| &rollout.releases);
-    let releases = Vec::from_iter(releases.filter(|it| it.updated < it.of || it.stopped.is_some()));
+    let releases = Vec::from_iter(releases.filter(|release| is_unfinished(release, report)));
     let mut steps = BTreeMap::<_, usize>::new();
     for update in nodes(report).filter_map(|node| node.os_update.as_ref()) {
         let step = match update.state {
@@ -149,6 +164,7 @@ fn commands(entries: &[Entry], now: &str) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use orama_protocol::gateway::NodeReport;
     use serde_json::json;
 
     use super::*;
@@ -170,16 +186,28 @@ mod tests {
 
     #[test]
     fn only_an_unfinished_rollout_is_shown() {
-        let shown = |updated: usize| {
+        let shown = |down: usize, version: &str| {
             let release = json!({
-                "version": "1.3.0", "sha256": "", "updated": updated, "failed": 0, "down": 1, "of": 5,
+                "version": "1.3.0", "sha256": "", "updated": 2, "failed": 0, "down": down, "of": 5,
             });
             let report =
                 json!({ "at": NOW, "nodes": [], "rollout": { "paused": false, "releases": [release] } });
-            update(&serde_json::from_value(report).unwrap()).into_string()
+            let mut report: FleetReport = serde_json::from_value(report).unwrap();
+            report.nodes.push(NodeReport { version: version.into(), ..NodeReport::default() });
+            update(&report).into_string()
         };
-        assert!(shown(2).contains("Release 1.3.0: 2 of 5 nodes updated, 1 rebooting."), "{}", shown(2));
-        assert_eq!(shown(5), "<p>No update is running.</p>");
+        assert!(shown(1, "1.3.0").contains("Release 1.3.0: 2 of 5 nodes updated, 1 rebooting."));
+        assert!(shown(0, "1.2.0").contains("Release 1.3.0: 2 of 5 nodes updated."));
+        // The other three nodes have joined with this release.
+        assert_eq!(shown(0, "1.3.0"), "<p>No update is running.</p>");
+        assert_eq!(shown(0, ""), "<p>No update is running.</p>");
+    }
+
+    #[test]
+    fn a_degraded_gateway_does_not_claim_that_no_update_is_running() {
+        let report: FleetReport = serde_json::from_value(json!({ "at": NOW, "nodes": [] })).unwrap();
+        let shown = Activity::unavailable("no leader").show(&report).into_string();
+        assert_eq!(shown.matches("Unavailable: no leader").count(), 3, "{shown}");
     }
 
     #[test]
