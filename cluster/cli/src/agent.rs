@@ -133,8 +133,12 @@ pub fn failure(error: CallError, doing: &str) -> Failure {
             Exit::Unreachable,
             "check that the node is up and that its UDP port is reachable from here; WireGuard cannot use a proxy",
         ),
-        // The steps of the general codes assume a gateway, and this request went to the node itself.
-        CallError::Status { code, .. } if !code.is_general() => (code.exit(), code.next_step()),
+        // The table's exit statuses, and the steps of its general codes, assume a gateway. This request went
+        // to the node itself.
+        CallError::Status { status, code, .. } if !code.is_general() => {
+            let exit = if matches!(*status, 401 | 403) { Exit::Unauthorized } else { Exit::Failed };
+            (exit, code.next_step())
+        }
         CallError::Status { status: 401 | 403, .. } => {
             (Exit::Unauthorized, "check that this is the owner's wallet and the right node file")
         }
@@ -147,4 +151,21 @@ pub fn failure(error: CallError, doing: &str) -> Failure {
         }
     };
     error.with_next(doing, exit, next)
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_protocol::errors::ErrorCode;
+
+    use super::*;
+
+    #[test]
+    fn a_nodes_own_refusal_exits_with_1_unless_it_is_about_authorization() {
+        for &code in ErrorCode::ALL {
+            let status = code.status();
+            let error = CallError::Status { url: "the node".into(), status, code, error: "no".into() };
+            let expected = if matches!(status, 401 | 403) { Exit::Unauthorized } else { Exit::Failed };
+            assert_eq!(failure(error, "cannot ask").exit, expected, "{code:?}");
+        }
+    }
 }

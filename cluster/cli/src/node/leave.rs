@@ -279,12 +279,11 @@ pub fn refused(error: CallError, doing: &str, forced: &str) -> Failure {
         Some(code @ ErrorCode::KeysAtRisk) => {
             failure.next(format!("{}; with --force {forced}", code.next_step()))
         }
-        Some(ErrorCode::OverBudget) => {
-            failure.next(format!(
-            "see `orama status`, and try again when the budget allows it; --force overrides the budget, at the \
-             risk of an outage, and {forced}"
-        ))
-        }
+        // The budget also protects quorums, and the code does not say whether a key is at risk.
+        Some(ErrorCode::OverBudget) => failure.next(format!(
+            "see `orama status`, and try again when the budget allows it; --force overrides the budget, at \
+             the risk of an outage; if the message says that a key would have too few guardians, {forced}"
+        )),
         _ => failure,
     }
 }

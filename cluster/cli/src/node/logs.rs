@@ -13,6 +13,7 @@ use orama_protocol::logs::GREP_LIMIT_BYTES;
 use serde_json::json;
 
 use self::reader::{Batch, Reader};
+use super::manage::cannot_read;
 use super::service_name;
 use super::several::Nodes;
 use crate::failure::Failure;

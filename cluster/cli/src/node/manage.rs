@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use orama_protocol::age::ReleaseAge;
 use orama_protocol::agent::{Action, CommandRequest, CommandResponse, ServiceStatus, Status};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::states::NodePhase;
 use orama_wallet::statement::Deed;
 use serde_json::Value;
@@ -70,6 +71,16 @@ fn healthy(node: &Node, status: &Status) -> Result<(), Failure> {
         _ => format!("check its phase, alarms and services, then run `{logs}`"),
     };
     Err(Failure::new(Exit::Failed, format!("{node} is not healthy")).next(next))
+}
+
+/// Explains a failed request for logs or refusals. The CLI has validated all but the names of the node and
+/// the service, so a 400 means that one of those does not exist.
+pub fn cannot_read(error: CallError, doing: &str) -> Failure {
+    let mut failure = error.into_failure(doing);
+    if failure.code == Some(ErrorCode::BadRequest) {
+        failure.exit = Exit::NotFound;
+    }
+    failure
 }
 
 /// Asks before a command that takes the whole node out of service.

@@ -2,6 +2,7 @@
 
 use orama_protocol::refusals::{Refusal, Refusals};
 
+use super::manage::cannot_read;
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -14,7 +15,7 @@ const WORDS: usize = 160;
 pub fn run(node: &Node, service: Option<&str>, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let answer = ask(node, service, gateway);
     let (body, refusals) =
-        answer.map_err(|error| error.into_failure(&format!("cannot get the refusals of {node}")))?;
+        answer.map_err(|error| cannot_read(error, &format!("cannot get the refusals of {node}")))?;
     output.pass_as::<Refusals>(&body, || render(&refusals));
     Ok(())
 }

@@ -232,6 +232,15 @@ fn a_service_that_a_node_does_not_have_is_not_found() {
 }
 
 #[test]
+fn logs_and_refusals_of_a_malformed_node_id_are_not_found() {
+    let gateway = FakeGateway::answering(error(400, "node_id is not a node id"));
+    for what in ["logs", "refusals"] {
+        let ran = Orama::new().at(&gateway, &["node", what, "n"]);
+        assert!(ran.code == 5 && ran.err.contains("is not a node id"), "{ran:?}");
+    }
+}
+
+#[test]
 fn commands_go_to_the_node_and_its_refusals_come_back() {
     let gateway = FakeGateway::answering(ok(r#"{"status":"restarted"}"#));
     let orama = Orama::new();
@@ -467,6 +476,10 @@ fn a_guarded_reboot_says_what_to_do_and_force_is_passed_on() {
     let gateway = FakeGateway::answering(error(409, "node-10.0.0.4 has the only copy of a pin"));
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4"]);
     assert!(ran.err.contains("only copy") && !ran.err.contains("never unlock"), "{ran:?}");
+
+    let gateway = FakeGateway::answering(error(409, orama_protocol::gateway::OVER_BUDGET));
+    let ran = orama.at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4"]);
+    assert!(ran.err.contains("if the message says that a key would have too few guardians"), "{ran:?}");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use orama_protocol::agent::{LOG_LINES_MAX, LogLines};
 use orama_protocol::logs::{LogExcerpt, LogPage, LogQuery, NODE_SEARCH_PATH, plain};
 
-use super::{Logs, LogsArgs, Node, time};
+use super::{Logs, LogsArgs, Node, cannot_read, time};
 use crate::failure::Failure;
 use crate::gateway::{self, CallError, Gateway};
 
@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
             None | Some(Err(CallError::Status { status: 404, .. })) => self.tail(),
             Some(searched) => searched,
         };
-        batch.map_err(|error| error.into_failure(&format!("cannot get the logs of {}", self.node)))
+        batch.map_err(|error| cannot_read(error, &format!("cannot get the logs of {}", self.node)))
     }
 
     /// Stops at the lines that existed at the first request, however fast a service writes.
