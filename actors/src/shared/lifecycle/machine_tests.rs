@@ -183,7 +183,8 @@ proptest! {
                 (Event::Mounted, Phase::Mounting) | (Event::Provisioned, Phase::Provisioning) => volume_ready = true,
                 (Event::Probed(Found::NotEnrolled { .. }), Phase::Starting) => not_enrolled = true,
                 (Event::Probed(Found::StillMounted), Phase::Starting) => volume_ready = true,
-                (Event::Probed(Found::Leaving), Phase::Starting) | (Event::Leave { .. }, _) => is_marked = true,
+                (Event::Probed(Found::Leaving), Phase::Starting) => is_marked = true,
+                (Event::Leave { .. }, Phase::Starting | Phase::StartingServices | Phase::Running) => is_marked = true,
                 _ => {}
             }
             if step.actions.contains(&Action::Erase) {

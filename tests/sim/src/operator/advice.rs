@@ -3,9 +3,10 @@
 use super::ENVIRONMENT;
 
 /// Read-only commands, which do not count as a next step. `node update` without a flag is read-only too.
-const READS: [&str; 10] = [
+const READS: [&str; 11] = [
     "status",
     "monitor",
+    "node list",
     "node status",
     "node logs",
     "node doctor",
@@ -56,6 +57,7 @@ mod tests {
             ("`orama node update n1` shows why; `orama node update n1 --now`", Some("node update n1 --now")),
             ("`orama --env sim status`; `orama --env sim release finalize`", Some("release finalize --yes")),
             ("run `orama node promote NODE`", None),
+            ("`orama node list` lists the nodes and their ids", None),
             ("run `orama node reboot n1 --force`", None),
             ("bring the missing nodes back", None),
         ] {
