@@ -206,6 +206,7 @@ impl Facts {
     }
 
     /// Gives the service's current profile these credentials. Returns whether it had other ones before.
+    /// The result becomes the base layer, so a profile that Trials has published is copied into the base.
     pub(crate) fn publish_credentials(
         &self,
         _: Publisher<publisher::Settings>,
