@@ -187,16 +187,20 @@ impl ServiceActor {
                 let _ = waiter.send(());
             }
         }
+        let is_announced = actions.contains(&Action::Announce);
         for action in actions {
             self.execute(action, context);
         }
         self.report_changes(&previous);
         self.publish();
         if self.state.phase != before {
-            tracing::info!(
-                service = %self.plan.name,
-                "service {}: {}", self.state.phase.state(), self.state.reason
-            );
+            let change = format!("service {}: {}", self.state.phase.state(), self.state.reason);
+            if is_announced {
+                // The console line is in the log too, and says the same. Only the simulation needs this one.
+                tracing::debug!(service = %self.plan.name, "{change}");
+            } else {
+                tracing::info!(service = %self.plan.name, "{change}");
+            }
             let _ = self.links.services.tell(ServiceChanged);
         }
     }

@@ -71,7 +71,9 @@ fn screen() -> Result<Arc<Screen>, Failure> {
         tracing_subscriber::fmt::layer().without_time().with_ansi(false).with_level(false).with_target(false);
     let details = details.with_filter(filter_fn(|event| *event.level() > Level::WARN));
     let layer = LogLayer { log: log.clone(), terminal: Arc::clone(&terminal) };
-    tracing_subscriber::registry().with(layer).with(details).with(agent_log::filter()).init();
+    // The budget's check needs `service running: `, which is a debug event.
+    let filter = agent_log::filter().with_target("orama_actors::service", Level::DEBUG);
+    tracing_subscriber::registry().with(layer).with(details).with(filter).init();
     orama_actors::supervise::install_panic_hook();
     Ok(Arc::new(Screen { terminal, log }))
 }
