@@ -12,8 +12,8 @@ use orama_actors::describe;
 use orama_actors::enroll::code::registration_code;
 use orama_actors::ports::Console;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
-use orama_protocol::ErrorBody;
-use orama_protocol::claim::{CLAIM_PATH, Claim, UNCLAIMED_STATUS};
+use orama_protocol::claim::{CLAIM_PATH, Claim};
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_wallet::Address;
 use subtle::ConstantTimeEq;
 use tokio::sync::watch;
@@ -50,7 +50,7 @@ pub async fn wait(listen: SocketAddr, console: &dyn Console) -> Result<Address, 
             .wrap(from_fn(orama_http::hold_body))
             .app_data(claims.clone())
             .route(CLAIM_PATH, web::post().to(claim))
-            .default_service(web::to(async || refuse(UNCLAIMED_STATUS, UNCLAIMED)))
+            .default_service(web::to(async || refuse(ErrorCode::Unclaimed, UNCLAIMED)))
     })?;
     let (handle, serving) = (server.handle(), orama_runtime::spawn("claim-server", server));
     let owner = loop {
@@ -72,27 +72,27 @@ pub async fn wait(listen: SocketAddr, console: &dyn Console) -> Result<Address, 
 async fn claim(claims: web::Data<Claims>, body: web::Payload) -> HttpResponse {
     let read = tokio::time::timeout(BODY_TIMEOUT, body.to_bytes_limited(BODY_LIMIT_BYTES)).await;
     let Ok(Ok(Ok(bytes))) = read else {
-        return refuse(400, &format!("a claim has at most {BODY_LIMIT_BYTES} bytes"));
+        return refuse(ErrorCode::BadRequest, &format!("a claim has at most {BODY_LIMIT_BYTES} bytes"));
     };
     let Ok(claim) = serde_json::from_slice::<Claim>(&bytes) else {
-        return refuse(400, "a claim is a JSON object with `owner` and `proof`");
+        return refuse(ErrorCode::BadRequest, "a claim is a JSON object with `owner` and `proof`");
     };
     let owner: Address = match claim.owner.parse() {
         Ok(owner) => owner,
-        Err(error) => return refuse(400, &describe(&error)),
+        Err(error) => return refuse(ErrorCode::BadRequest, &describe(&error)),
     };
     let expected = Claim::new(claim.owner, &claims.code);
     if !bool::from(expected.proof.as_bytes().ct_eq(claim.proof.as_bytes())) {
-        return refuse(401, "that is not the code on this node's console");
+        return refuse(ErrorCode::Unauthorized, "that is not the code on this node's console");
     }
     claims.owner.send_if_modified(|known| known.is_none() && known.replace(owner).is_none());
     if *claims.owner.borrow() != Some(owner) {
-        return refuse(409, "this node has just been given another owner");
+        return refuse(ErrorCode::Conflict, "this node has just been given another owner");
     }
     HttpResponse::Ok().force_close().json(serde_json::json!({ "status": "ok" }))
 }
 
-fn refuse(status: u16, text: &str) -> HttpResponse {
-    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
-    HttpResponse::build(status).force_close().json(ErrorBody { error: text.to_owned() })
+fn refuse(code: ErrorCode, text: &str) -> HttpResponse {
+    let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    HttpResponse::build(status).force_close().json(ErrorResponse::new(code, text))
 }

@@ -12,12 +12,13 @@ use actix_web::http::{Method, StatusCode};
 use actix_web::middleware::from_fn;
 use actix_web::{App, HttpRequest, HttpResponse, web};
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
+use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::enroll::{GATEWAY_PATH, RegistrationCode};
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::genesis::{
     GENESIS_ENROLL_PATH, GENESIS_HANDSHAKE_HEADER, GENESIS_PROGRESS_PATH, GENESIS_RECEIPT_HEADER,
     GENESIS_RECEIPT_QUERY, GENESIS_TIME_HEADER,
 };
-use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody};
 use serde::de::DeserializeOwned;
 
 use super::genesis::{EnrollGenesisChecked, Progress};
@@ -65,7 +66,7 @@ pub fn serve(listen: SocketAddr, page: Page) -> std::io::Result<(SocketAddr, Ser
             .route(GENESIS_ENROLL_PATH, web::route().to(genesis))
             .route(GENESIS_PROGRESS_PATH, web::route().to(progress))
             .route(GATEWAY_PATH, web::route().to(gateway))
-            .default_service(web::to(async || error(StatusCode::NOT_FOUND, "there is only / here")))
+            .default_service(web::to(async || error(ErrorCode::NotFound, "there is only / here")))
     })?;
     let handle = server.handle();
     Ok((address, handle, server))
@@ -76,7 +77,7 @@ async fn code(request: HttpRequest, page: web::Data<Page>) -> HttpResponse {
         return not_allowed("GET, HEAD");
     }
     let Some(shown) = lock(&page.shown).clone() else {
-        return error(StatusCode::NOT_FOUND, "this node shows its code on the console only");
+        return error(ErrorCode::NotFound, "this node shows its code on the console only");
     };
     let mut response = HttpResponse::Ok();
     response.insert_header((header::CACHE_CONTROL, "no-store")).insert_header((header::VARY, "Accept"));
@@ -131,18 +132,18 @@ async fn genesis(request: HttpRequest, page: web::Data<Page>, body: web::Payload
     match enroll.ask(EnrollGenesisChecked { request, clock, handshake, receipt }).await {
         Ok(Ok(accepted)) => HttpResponse::Ok().force_close().json(accepted),
         Ok(Err(refused)) => {
-            let status = match &refused {
-                GenesisRefused::NoOwner => StatusCode::NOT_FOUND,
-                GenesisRefused::NotNow | GenesisRefused::Unfit(_) => StatusCode::CONFLICT,
-                GenesisRefused::Problem(problem) if problem.is_unauthorized() => StatusCode::UNAUTHORIZED,
-                GenesisRefused::Problem(_) => StatusCode::BAD_REQUEST,
+            let code = match &refused {
+                GenesisRefused::NoOwner => ErrorCode::NotFound,
+                GenesisRefused::NotNow | GenesisRefused::Unfit(_) => ErrorCode::Conflict,
+                GenesisRefused::Problem(problem) if problem.is_unauthorized() => ErrorCode::Unauthorized,
+                GenesisRefused::Problem(_) => ErrorCode::BadRequest,
                 GenesisRefused::Seal(_) | GenesisRefused::Random(_) | GenesisRefused::Token(_) => {
-                    StatusCode::INTERNAL_SERVER_ERROR
+                    ErrorCode::Internal
                 }
             };
-            error(status, &crate::describe(&refused))
+            error(code, &crate::describe(&refused))
         }
-        Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the node cannot be enrolled now"),
+        Err(_) => error(ErrorCode::Unavailable, "the node cannot be enrolled now"),
     }
 }
 
@@ -154,20 +155,20 @@ async fn gateway(request: HttpRequest, page: web::Data<Page>, body: web::Payload
     match enroll.ask(UseGateway(request)).await {
         Ok(Ok(())) => HttpResponse::Ok().force_close().json(serde_json::json!({ "status": "ok" })),
         Ok(Err(rejected)) => {
-            let status = match &rejected {
-                IntroductionRejected::NoOwner => StatusCode::NOT_FOUND,
-                IntroductionRejected::NotNow => StatusCode::CONFLICT,
-                IntroductionRejected::Statement(_) => StatusCode::BAD_REQUEST,
+            let code = match &rejected {
+                IntroductionRejected::NoOwner => ErrorCode::NotFound,
+                IntroductionRejected::NotNow => ErrorCode::Conflict,
+                IntroductionRejected::Statement(_) => ErrorCode::BadRequest,
                 IntroductionRejected::Signature(_)
                 | IntroductionRejected::Signer(_)
-                | IntroductionRejected::WireguardKey(_)
+                | IntroductionRejected::Successions(_) => ErrorCode::SignatureRejected,
+                IntroductionRejected::WireguardKey(_)
                 | IntroductionRejected::OtherCluster
-                | IntroductionRejected::Successions(_)
-                | IntroductionRejected::Time { .. } => StatusCode::UNAUTHORIZED,
+                | IntroductionRejected::Time { .. } => ErrorCode::Unauthorized,
             };
-            error(status, &crate::describe(&rejected))
+            error(code, &crate::describe(&rejected))
         }
-        Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the node cannot be enrolled now"),
+        Err(_) => error(ErrorCode::Unavailable, "the node cannot be enrolled now"),
     }
 }
 
@@ -186,7 +187,7 @@ async fn owners_request<'a, T: DeserializeOwned>(
         if request.path() == GATEWAY_PATH { 2 * orama_wallet::owner::SUCCESSIONS_LIMIT_BYTES } else { 0 };
     let bytes = read_body(body, GENESIS_BODY_LIMIT_BYTES + successions).await?;
     let wrong =
-        |problem| error(StatusCode::BAD_REQUEST, &format!("the body is not a valid request: {problem}"));
+        |problem| error(ErrorCode::BadRequest, &format!("the body is not a valid request: {problem}"));
     Ok((enroll, serde_json::from_slice(&bytes).map_err(wrong)?))
 }
 
@@ -204,23 +205,21 @@ async fn progress(request: HttpRequest, page: web::Data<Page>) -> HttpResponse {
 }
 
 fn no_owner() -> HttpResponse {
-    error(StatusCode::NOT_FOUND, "this node's image names no owner")
+    error(ErrorCode::NotFound, "this node's image names no owner")
 }
 
 async fn read_body(body: web::Payload, limit: usize) -> Result<web::Bytes, HttpResponse> {
     match tokio::time::timeout(BODY_TIMEOUT, body.to_bytes_limited(limit)).await {
         Ok(Ok(Ok(bytes))) => Ok(bytes),
-        Ok(Ok(Err(_))) => Err(error(StatusCode::BAD_REQUEST, "the body ended early")),
-        Ok(Err(_)) => {
-            Err(error(StatusCode::PAYLOAD_TOO_LARGE, &format!("the body has more than {limit} bytes")))
-        }
-        Err(_) => Err(error(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")),
+        Ok(Ok(Err(_))) => Err(error(ErrorCode::BadRequest, "the body ended early")),
+        Ok(Err(_)) => Err(error(ErrorCode::TooLarge, &format!("the body has more than {limit} bytes"))),
+        Err(_) => Err(error(ErrorCode::RequestTimeout, "the body did not arrive in time")),
     }
 }
 
 async fn complete(request: HttpRequest, page: web::Data<Page>, body: web::Payload) -> HttpResponse {
     let Some(enroll) = &page.push else {
-        return error(StatusCode::NOT_FOUND, "there is only / here");
+        return error(ErrorCode::NotFound, "there is only / here");
     };
     if request.method() != Method::POST {
         return not_allowed("POST");
@@ -232,27 +231,28 @@ async fn complete(request: HttpRequest, page: web::Data<Page>, body: web::Payloa
         Err(refusal) => return refusal,
     };
     let Ok(body) = String::from_utf8(bytes.into()) else {
-        return error(StatusCode::BAD_REQUEST, "the body is not text");
+        return error(ErrorCode::BadRequest, "the body is not text");
     };
     match enroll.ask(SealedPush { code, body }).await {
         Ok(Ok(sealed)) => {
             HttpResponse::Ok().force_close().content_type(ContentType::plaintext()).body(sealed)
         }
-        Ok(Err(refused @ PushRefused::WrongCode)) => error(StatusCode::UNAUTHORIZED, &refused.to_string()),
-        Ok(Err(refused @ PushRefused::NotNow)) => error(StatusCode::CONFLICT, &refused.to_string()),
-        Ok(Err(refused)) => error(StatusCode::BAD_REQUEST, &crate::describe(&refused)),
-        Err(_) => error(StatusCode::SERVICE_UNAVAILABLE, "the node cannot be enrolled now"),
+        Ok(Err(refused @ PushRefused::WrongCode)) => error(ErrorCode::Unauthorized, &refused.to_string()),
+        Ok(Err(refused @ PushRefused::NotNow)) => error(ErrorCode::Conflict, &refused.to_string()),
+        Ok(Err(refused)) => error(ErrorCode::BadRequest, &crate::describe(&refused)),
+        Err(_) => error(ErrorCode::Unavailable, "the node cannot be enrolled now"),
     }
 }
 
 fn not_allowed(allow: &str) -> HttpResponse {
-    let body = ErrorBody { error: format!("only {allow} here") };
+    let body = ErrorResponse::new(ErrorCode::MethodNotAllowed, format!("only {allow} here"));
     let mut response = HttpResponse::MethodNotAllowed();
     response.insert_header((header::ALLOW, allow)).force_close().json(body)
 }
 
-fn error(status: StatusCode, text: &str) -> HttpResponse {
-    HttpResponse::build(status).force_close().json(ErrorBody { error: text.to_owned() })
+fn error(code: ErrorCode, text: &str) -> HttpResponse {
+    let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    HttpResponse::build(status).force_close().json(ErrorResponse::new(code, text))
 }
 
 #[cfg(test)]

@@ -68,6 +68,8 @@ async fn refuses_everything_else() {
         let answer = raw(page.address, request).await;
         assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{request:?}: {answer}");
     }
+    let answer = raw(page.address, "GET /etc/passwd HTTP/1.1\r\nHost: x\r\n\r\n").await;
+    assert!(answer.contains(r#""code":"not_found""#), "{answer}");
     page.handle.stop(false).await;
 }
 

@@ -190,6 +190,9 @@ codes! {
     /// The certificate authority did not issue the certificate.
     AcmeFailed = "acme_failed", 424, Failed,
         "check that the name resolves to the gateways and that port 443 is open, then try again";
+    /// The node has no owner yet, and accepts only a claim with its console code.
+    Unclaimed = "unclaimed", 428, Failed,
+        "enroll it with --console-code and the code on its console";
     /// A limit on requests or connections was reached.
     TooManyRequests = "too_many_requests", 429, Failed,
         "wait a minute, then try again";

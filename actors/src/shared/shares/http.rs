@@ -6,7 +6,7 @@ use awc::http::StatusCode;
 use awc::http::header::RETRY_AFTER;
 use awc::{ClientRequest, ClientResponse};
 use orama_keyshare::collector::Failure;
-use orama_protocol::ErrorBody;
+use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::guardian::HELD_DOWN;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -45,9 +45,12 @@ pub(super) async fn answer_within<T: DeserializeOwned>(
 pub(super) async fn refused(response: &mut Response) -> Failure {
     let status = response.status();
     let seconds = response.headers().get(RETRY_AFTER).and_then(|after| after.to_str().ok()?.parse().ok());
-    match response.json::<ErrorBody>().limit(ANSWER_LIMIT_BYTES).await {
-        Ok(body) => match (seconds, body.error.strip_prefix(HELD_DOWN)) {
-            (Some(seconds), Some(text)) => Failure::HeldDown { seconds, text: text.to_owned() },
+    match response.json::<ErrorResponse>().limit(ANSWER_LIMIT_BYTES).await {
+        Ok(body) => match (seconds, body.code(status.as_u16())) {
+            (Some(seconds), ErrorCode::HeldDown) => {
+                let text = body.error.strip_prefix(HELD_DOWN).unwrap_or(&body.error);
+                Failure::HeldDown { seconds, text: text.to_owned() }
+            }
             // A rate limit ends within a minute, and does not mean that the guardian or the share is bad.
             _ if status == StatusCode::TOO_MANY_REQUESTS => Failure::Unreachable(body.error),
             _ => Failure::Refused(body.error),

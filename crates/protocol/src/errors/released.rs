@@ -1,10 +1,12 @@
 //! The only place where a refusal's English is interpreted. Releases 0.1 to 0.4 send no code, and neither
-//! does a node while it enrolls. Those texts cannot change any more, so nothing is added here for new codes.
+//! does a node's report of a failed enrollment. Those texts cannot change any more, so nothing is added here
+//! for new codes.
 
 use super::ErrorCode;
 use crate::agent::NEEDS_OWNER;
 use crate::backup::RESTORED_BEFORE;
 use crate::gateway::OVER_BUDGET;
+use crate::guardian::HELD_DOWN;
 use crate::rotate::STILL_VOTES;
 
 impl ErrorCode {
@@ -30,6 +32,7 @@ impl ErrorCode {
             409 if has(STILL_VOTES) => Self::VotersRemain,
             409 if starts("cannot change the owner") => Self::SuccessionBlocked,
             409 if has("publish a fixed release") => Self::NoRollbackTarget,
+            429 if starts(HELD_DOWN) => Self::HeldDown,
             502 if has("this node's clock says") => Self::ClockMismatch,
             502 if has("this statement has") => Self::SealingKeyUnsupported,
             503 if starts("the volume is not open") => Self::NodeLocked,

@@ -72,10 +72,13 @@ fn the_messages_of_released_peers_get_their_codes() {
         ("there is nothing at this path", NotFound),
         ("cannot change the owner now: that needs a finalized release", SuccessionBlocked),
         ("the other slot is empty; publish a fixed release", NoRollbackTarget),
+        ("held down until 2026-01-01T00:00:00Z: its owner was absent", HeldDown),
+        ("more than 60 requests in 60 s, try again in 9 s", TooManyRequests),
         ("the node refused the configuration: this statement has 6 lines, not 7", SealingKeyUnsupported),
     ] {
         assert_eq!(ErrorCode::of_uncoded(code.status(), message), code, "{message}");
     }
+    assert_eq!(ErrorCode::of_status(crate::claim::UNCLAIMED_STATUS), Unclaimed);
     assert_eq!([418, 507].map(ErrorCode::of_status), [BadRequest, Internal]);
     assert_eq!(ErrorCode::of_enrollment_failure("peer 3 has no key"), EnrollmentRefused);
 }
