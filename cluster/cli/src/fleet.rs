@@ -148,7 +148,7 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
         let role = if node.worker { " --worker" } else { "" };
         return Some(format!(
             "{id} is being enrolled; if that was interrupted, whoever began it must repeat their own command, \
-             such as `orama node enroll --node-ip {ip}{role}`; if the machine has rebooted since, see docs/operate/nodes.md"
+             such as `orama node enroll --node-ip {ip}{role}`; if the machine has rebooted since, see docs/operate/add-node.md"
         ));
     }
     if let Some(new) = successor(report, node) {
@@ -234,6 +234,14 @@ pub mod tests {
             let [_, state, ..] = orama_protocol::fleet::row(&report.nodes[0]);
             assert_eq!(state, if workers > 0 { "healthy, worker" } else { "healthy" });
         }
+    }
+
+    #[test]
+    fn the_services_of_a_locked_node_are_not_called_healthy() {
+        let mut node = report(1, 0, 5).nodes.remove(0);
+        assert_eq!(orama_protocol::fleet::row(&node)[5], "all healthy");
+        (node.healthy, node.phase) = (false, NodePhase::WaitingForPeers);
+        assert_eq!(orama_protocol::fleet::row(&node)[5], "-");
     }
 
     #[test]

@@ -36,7 +36,7 @@ impl Signer {
         ["PK", "KEK", "db"].into_iter().map(signed).collect()
     }
 
-    /// Made once, as docs/install/providers.md makes one.
+    /// Made once, as docs/install/secure-boot.md makes one.
     pub fn for_tests(folder: &Path) -> Result<Self, super::ImageError> {
         let signer =
             Self { key: folder.join("secure-boot.key"), certificate: folder.join("secure-boot.crt") };

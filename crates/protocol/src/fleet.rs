@@ -79,6 +79,8 @@ pub fn row(node: &NodeReport) -> [String; 6] {
     let state = if node.worker { format!("{state}, worker") } else { state.to_owned() };
     let mut services: String = match node.unhealthy_services.as_slice() {
         _ if !node.reachable => "-".into(),
+        // A locked or booting node has not started its services, so it lists none as unhealthy.
+        [] if !node.healthy && node.phase != NodePhase::Running => "-".into(),
         [] => "all healthy".into(),
         down => format!("unhealthy: {}", down.join(", ")),
     };

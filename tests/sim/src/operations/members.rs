@@ -1,4 +1,5 @@
-//! Operations that change who is in the cluster, and in which role: docs/operate/nodes.md and roles.md.
+//! Operations that change who is in the cluster, and in which role: docs/operate/add-node.md, remove-node.md
+//! and roles.md.
 
 use std::time::Duration;
 

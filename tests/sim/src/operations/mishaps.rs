@@ -104,7 +104,7 @@ impl Operations {
         }
     }
 
-    /// docs/operate/nodes.md, "New public addresses": one machine or all boot with a new address.
+    /// docs/operate/addresses.md: one machine or all boot with a new address.
     pub(super) async fn change_addresses(&self, dice: &mut Dice) -> Option<()> {
         let _claim = self.claim(Subject::Membership).await?;
         let count = if dice.one_in(2) { 1 } else { usize::MAX };
