@@ -29,9 +29,8 @@ pub fn report(custody: &CustodyStatus, seen: Option<i64>, hosts: &Hosts) -> Cust
     if custody.keeper == Keeper::Wallet {
         warnings.push("only the owner's wallet unlocks this node".to_owned());
     } else if reachable < needed {
-        warnings.push(format!(
-            "LOCKED OUT at the next reboot: {reachable} guardians answer, {needed} are needed"
-        ));
+        let answer = if reachable == 1 { "guardian answers" } else { "guardians answer" };
+        warnings.push(format!("LOCKED OUT at the next reboot: {reachable} {answer}, {needed} are needed"));
     } else if reachable == needed {
         warnings.push("no guardian to spare".to_owned());
     }
