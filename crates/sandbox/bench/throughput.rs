@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use orama_policy::Policy;
+use orama_policy::{Common, Policy};
 use orama_sandbox::{Preparation, Running, Watcher};
 
 use super::{Failure, policy, variables};
@@ -62,7 +62,9 @@ fn start_inside(
     let arguments = policy.expand_args(&variables);
     // The limits are not what is measured, and this machine may not have the controllers.
     let preparation = Preparation::new(policy, &variables).base(cgroup).command(program, arguments);
-    let prepared = preparation.without_limits().prepare()?;
+    // The profile's private files are derived from a cluster's secret. Any will do, as nothing reads them here.
+    let common = Common::new(&"0".repeat(64), Vec::new());
+    let prepared = preparation.common(&common).without_limits().prepare()?;
     let null = || fs::File::options().write(true).open("/dev/null");
     let mut running = prepared.spawn(null()?.into(), null()?.into())?;
     watcher.add(running.take_listener().ok_or("no listener")?);

@@ -274,7 +274,14 @@ fn throughput(
             // The node's own configuration; a copy, because the tree may be below /tmp.
             let here = place.0.join(folder);
             images::copy_folder(&workspace.root.join("image").join(folder), &here)?;
-            text = text.replace(&format!("/etc/orama/{folder}"), &here.display().to_string());
+            let moved =
+                |text: &str| text.replace(&format!("/etc/orama/{folder}"), &here.display().to_string());
+            text = moved(&text);
+            // On a node, the name that the client asks for is in the agent's /etc/hosts.
+            let path = here.join("Corefile");
+            let corefile = fs::read_to_string(&path).map_err(|source| SpawnError::File { path, source })?;
+            let corefile = moved(&corefile).replacen("hosts {", "hosts {\n127.0.0.1 node.orama.internal", 1);
+            place.write(&format!("{folder}/Corefile"), &corefile)?;
         }
         let profile = place.write(&format!("{service}.toml"), &text)?;
         let arguments: Vec<&OsStr> = vec![
