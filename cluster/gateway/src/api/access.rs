@@ -1,17 +1,16 @@
 //! Authentication and authorization of a request.
 
-use actix_web::http::header::AUTHORIZATION;
 use actix_web::{HttpMessage as _, HttpRequest};
 use orama_protocol::Redacted;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::OperatorRole;
 
+pub use super::request::bearer;
 use super::request::{data, peer};
 use super::{ApiError, audit, degraded};
 use crate::controllers::audit::{AuditLog, Order};
 use crate::controllers::operators::Operators;
 use crate::registry::{Blocking as _, Operator};
-use crate::token;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
@@ -93,8 +92,4 @@ pub fn wrong_credential(request: &HttpRequest, error: ApiError) -> ApiError {
 
 pub fn unauthorized(message: impl Into<String>) -> ApiError {
     ApiError::coded(ErrorCode::Unauthorized, message)
-}
-
-pub fn bearer(request: &HttpRequest) -> Option<Redacted> {
-    token::bearer(request.headers().get(AUTHORIZATION)?.to_str().ok()?)
 }

@@ -27,7 +27,7 @@ use orama_protocol::retry::OUTAGE_LIMIT;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{ApiError, access, request};
+use super::{ApiError, request};
 use crate::clients::agents::Reply;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
@@ -195,7 +195,7 @@ impl Fallback {
     /// Reads the registry once. Looking up the credential of `read` for that saves it up to two round trips.
     async fn probe(&self, read: Option<&HttpRequest>) -> Result<(), SqlError> {
         let found = read.and_then(|read| {
-            Some((read, access::bearer(read)?, request::data::<Operators>(read).ok()?.clone()))
+            Some((read, request::bearer(read)?, request::data::<Operators>(read).ok()?.clone()))
         });
         let Some((read, credential, operators)) = found else {
             return self.registry.store(Registry::first_key).await.map(drop);

@@ -63,6 +63,10 @@ pub fn peer(request: &HttpRequest) -> IpAddr {
     request.peer_addr().map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |address| address.ip())
 }
 
+pub fn bearer(request: &HttpRequest) -> Option<orama_protocol::Redacted> {
+    crate::token::bearer(request.headers().get(actix_web::http::header::AUTHORIZATION)?.to_str().ok()?)
+}
+
 /// A controller, for code that has only the request.
 pub fn data<T: 'static>(request: &HttpRequest) -> Result<&web::Data<T>, ApiError> {
     request.app_data().ok_or_else(|| {
