@@ -143,8 +143,9 @@ struct Open {
     why: Option<String>,
     heartbeats: Heartbeats,
     verified: verify::Verified,
-    /// The generation that the node booted with. Release 0.4 may have stored it without signed copies, which
-    /// is no guardian's fault, and the reshare after every boot replaces it.
+    /// The generation of shares that the node booted with, or `None` if it enrolled in this boot. A share
+    /// check requires a guardian's copy under both the plain and the signed identity. For this generation one
+    /// is enough, since release 0.4 may have stored only the plain copy.
     inherited: Option<u64>,
     withdrawal: Option<Withdrawal>,
     /// Held during a step of a key replacement.

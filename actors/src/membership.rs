@@ -56,7 +56,7 @@ impl CommonServices {
     }
 }
 
-/// Starts the actor. `timeout` is [`AGREE_LIMIT`], except in tests.
+/// Starts the actor. On a real node, `timeout` is [`AGREE_LIMIT`].
 pub fn start(
     link: &Link<MembershipActor>,
     book: &RestartBook,

@@ -75,7 +75,7 @@ pub struct UnlockActor {
 
 #[derive(Clone, Copy, Debug)]
 pub struct UnlockSettings {
-    /// TCP port on which every guardian listens, on its mesh address.
+    /// The TCP port on a guardian's mesh address that is tried first.
     pub guardian_port: u16,
     /// Address of the owner's wallet, from the verified image.
     pub owner: Option<Address>,

@@ -368,8 +368,9 @@ fn still_needed(state: &EarlyState, list: &PeerList, door: Option<&Door>) -> Vec
         (state.custody.guardians(), state.custody.begun() > state.custody.generation());
     let keeps = |peer: &&PeerState| {
         let at = |address: Ipv4Addr| peer.allowed_ips.contains(&format!("{address}/32"));
-        // A split over the stale guardians may be committed any moment, unless it was abandoned because one
-        // of them is leaving. No other split may follow, so that guardian would stay a peer for ever.
+        // During a reshare, `stale` includes the new guardians. They stay, since the reshare may commit at
+        // any moment. One that is already leaving does not: its reshare was abandoned, and `is_splitting`
+        // stays true until another commits, which might never happen.
         let pending = state.custody.stale().iter().filter(|_| is_splitting && !peer.leaving);
         peer.node_id.is_some() && guardians.iter().chain(pending).any(|guardian| at(guardian.wg_ip))
     };

@@ -77,8 +77,8 @@ pub(crate) fn rebuilt_by(directive_id: &str) -> Option<u64> {
     directive_id.rsplit(' ').next()?.parse().ok()
 }
 
-/// Reads a JSON file, or returns the default if it is missing. That includes the guardian's record, since the
-/// guardian starts before the volume is open.
+/// Reads a JSON file, or returns the default if it is missing. A closed volume counts as missing too: every
+/// launch loads the service's record, and the guardian service is launched before the unlock.
 fn read<T: Default + DeserializeOwned>(path: &Path) -> Result<T, VaultError> {
     let Some(text) = read_if_present(path, LIMIT_BYTES)? else { return Ok(T::default()) };
     serde_json::from_slice(&text).map_err(|_| damaged(path, "the record of a replica"))

@@ -56,7 +56,7 @@ pub(super) struct Survey {
     pub phase: Phase,
     pub trials: Vec<Trial>,
     pub services: BTreeMap<String, ServiceStatus>,
-    /// For each replicated service, the other nodes that run it.
+    /// For each replicated service that this poll asked about, the other nodes that run it.
     pub groups: BTreeMap<String, Vec<Ipv4Addr>>,
 }
 
