@@ -16,6 +16,7 @@ use super::Wake;
 use crate::clients::guardians::{self, Guardians, SILENT};
 use crate::clients::mesh::{MeshControl, MeshError};
 use crate::clients::sql::SqlError;
+use crate::registry::prefetch::ReadSet;
 use crate::registry::{Blocking as _, Custodies, Leave, Node, Owners, Registry, Revocation};
 
 mod board;
@@ -107,6 +108,7 @@ pub struct Alarms {
     raised: Wake,
     membership_changed: Wake,
     watch: Watch,
+    reads: ReadSet,
 }
 
 impl Alarms {
@@ -118,7 +120,20 @@ impl Alarms {
         raised: Wake,
         membership_changed: Wake,
     ) -> Self {
-        Self { registry, mesh, own, recheck, raised, membership_changed, watch: Watch::default() }
+        Self {
+            registry,
+            mesh,
+            own,
+            recheck,
+            raised,
+            membership_changed,
+            watch: Watch::default(),
+            reads: ReadSet::default(),
+        }
+    }
+
+    fn known(&self) -> Result<Known, SqlError> {
+        self.registry.read_together(&self.reads, Known::read)
     }
 
     /// The alarms that the guardians' last answers give rise to.
@@ -144,7 +159,7 @@ impl Alarms {
         guardians: &Guardians,
         raised: &mut BTreeMap<String, String>,
     ) -> Result<(), SqlError> {
-        let known = self.registry.store(Known::read).await?;
+        let known = self.store(Self::known).await?;
         self.look(guardians, &known).await;
         self.remember_owners(&known).await?;
         let alarms = self.current(&known.nodes);
@@ -172,7 +187,7 @@ impl Alarms {
 
     /// Has the guardians delete the shares of this removed node now. The rounds repeat it for those that do not confirm.
     pub async fn deliver_revocation(self: &Arc<Self>, node_id: &str) -> Result<(), SqlError> {
-        let mut known = self.registry.store(Known::read).await?;
+        let mut known = self.store(Self::known).await?;
         known.revocations.retain(|revocation| revocation.node_id == node_id);
         self.tell_open_revocations(&Guardians::new(self.own), &known).await
     }
@@ -243,7 +258,7 @@ impl Alarms {
         address: Option<String>,
     ) -> Result<Vec<GuardianAnswer>, DecisionError> {
         let guardians = Guardians::new(self.own);
-        let known = self.registry.store(Known::read).await?;
+        let known = self.store(Self::known).await?;
         self.look(&guardians, &known).await;
         let lists = self.watch.lists();
         let owner = board::owner_of(&lists, node, &known.owners)?;
@@ -335,5 +350,14 @@ mod tests {
         assert!(watch.lists().is_empty());
         watch.replace(earlier + Duration::from_secs(2), held);
         assert_eq!(watch.lists().len(), 1);
+    }
+
+    #[test]
+    fn every_round_after_the_first_reads_the_registry_once() {
+        let (registry, requests) = crate::registry::prefetch::tests::counted();
+        let [recheck, raised, changed] = Default::default();
+        let alarms = Alarms::new(Arc::new(registry), None, Ipv4Addr::LOCALHOST, recheck, raised, changed);
+        let counts = [(); 2].map(|()| alarms.known().map(|_| requests()).unwrap());
+        assert!(counts[0] > 5 && counts[1] == 1, "{counts:?}");
     }
 }

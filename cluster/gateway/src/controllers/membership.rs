@@ -38,6 +38,7 @@ use crate::clients::sql::SqlError;
 use crate::clients::status::{self, is_moving, is_past_enrollment};
 use crate::clock::now;
 use crate::config::{ControlPlane, Overlay};
+use crate::registry::prefetch::ReadSet;
 use crate::registry::{Blocking as _, Node, Registry};
 use book::{Book, Outcome};
 use cluster::Cluster;
@@ -91,6 +92,7 @@ pub struct Membership {
     held_back: tokio::sync::Mutex<BTreeMap<String, String>>,
     unknown: tokio::sync::Mutex<UnknownPeers>,
     alarms: Arc<NamedAlarms>,
+    reads: ReadSet,
 }
 
 impl Membership {
@@ -117,6 +119,7 @@ impl Membership {
             held_back: tokio::sync::Mutex::default(),
             unknown: tokio::sync::Mutex::default(),
             alarms: Arc::default(),
+            reads: ReadSet::default(),
         }
     }
 
@@ -131,7 +134,7 @@ impl Membership {
     }
 
     fn cluster(&self) -> Result<Cluster, SqlError> {
-        Cluster::read(&self.registry, self.control_plane)
+        self.registry.read_together(&self.reads, |registry| Cluster::read(registry, self.control_plane))
     }
 
     /// Runs as long as the gateway does. Only where there is a mesh: who has no say over WireGuard has no list to tell.

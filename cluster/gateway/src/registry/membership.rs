@@ -117,8 +117,12 @@ impl Registry {
 
     /// Whether a node is being enrolled that has no row yet. It may have been told of guardians that leave now.
     pub fn is_enrolling(&self, now: i64) -> Result<bool, SqlError> {
-        let sql = "SELECT 1 FROM invite_tokens WHERE used_at IS NULL AND reserved_until > ? LIMIT 1";
-        Ok(!self.query(sql, vec![now.into()])?.is_empty())
+        // The time is not in the query, so that it is the same in every round and can be part of a batch.
+        let sql =
+            "SELECT reserved_until FROM invite_tokens WHERE used_at IS NULL AND reserved_until IS NOT NULL
+                   ORDER BY reserved_until DESC LIMIT 1";
+        let latest: Vec<i64> = self.select(sql, vec![], Cells::integer)?;
+        Ok(latest.iter().any(|until| *until > now))
     }
 
     /// By node id.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use orama_protocol::gateway::GuardianAnswer;
 
-use super::{Alarms, DecisionError, Known, board};
+use super::{Alarms, DecisionError, board};
 use crate::clients::guardians::Guardians;
 use crate::clients::sql::SqlError;
 use crate::clock::{now, rfc3339};
@@ -46,7 +46,7 @@ impl Alarms {
     /// Before a forced leave, which deletes a node's shares only if the registry knows who it is at the guardians. The
     /// rounds learn that some time after its first split. A wallet's key has no shares, so finding nobody is no error.
     pub async fn identify(self: &Arc<Self>, node: &Node) -> Result<(), SqlError> {
-        let known = self.registry.store(Known::read).await?;
+        let known = self.store(Self::known).await?;
         if known.owners.contains_key(&node.public_key) {
             return Ok(());
         }
@@ -69,7 +69,7 @@ impl Alarms {
         let expelled = self.expel(node).await;
         // The other nodes drop it as well.
         self.membership_changed.notify_one();
-        let known = self.registry.store(Known::read).await?;
+        let known = self.store(Self::known).await?;
         self.look(guardians, &known).await;
         let lists = self.watch.lists();
         let answers = match board::owner_of(&lists, node, &known.owners) {

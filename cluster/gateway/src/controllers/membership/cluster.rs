@@ -121,3 +121,23 @@ impl Cluster {
         self.last.values().any(|(_, custody)| !custody.holders.iter().all(known))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::registry::prefetch::ReadSet;
+    use crate::registry::prefetch::tests::counted;
+
+    #[test]
+    fn a_snapshot_takes_one_request_whatever_the_time() {
+        let ((registry, requests), expected) = (counted(), ReadSet::default());
+        let counts = [0, 1].map(|later| {
+            let read = |registry: &Registry| {
+                registry.is_enrolling(now() + later)?;
+                Cluster::read(registry, ControlPlane::SelfHosted)
+            };
+            registry.read_together(&expected, read).map(|_| requests()).unwrap()
+        });
+        assert!(counts[0] > 10 && counts[1] == 1, "{counts:?}");
+    }
+}
