@@ -14,7 +14,8 @@ const CONNECTION_BYTES: usize = 11 * 1024;
 const RESERVED_FILES: usize = 2192;
 /// This much memory stays free for the gateway's other work, or half of a smaller limit.
 const RESERVED_BYTES: usize = 96 << 20;
-/// A connection with waiting data counts as stalled once none of it has moved for this long.
+/// A connection counts as stalled once its waiting data has not moved for this long. That data must cost more
+/// than the connection itself, so a new visitor whose hello waits for the service does not count.
 const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// A network that uses more than one part in this many loses its connections first.
 const FAIR_PARTS: usize = 8;
@@ -65,7 +66,7 @@ impl Capacity {
         (0..all.len()).for_each(|index| *used.entry(network(index)).or_default() += weight(index));
         let fair = used.values().sum::<usize>() / FAIR_PARTS;
         let (mut open, mut closed) = (Vec::from_iter(0..all.len()), Vec::new());
-        let is_stalled = |usage: Usage| usage.queued_bytes > 0 && usage.idle >= STALLED_AFTER;
+        let is_stalled = |usage: Usage| usage.queued_bytes > CONNECTION_BYTES && usage.idle >= STALLED_AFTER;
         open.sort_by_key(|index| Reverse((is_memory_short && is_stalled(all[*index]), all[*index].idle)));
         let [most, most_bytes] = [self.connections, self.bytes].map(|limit| limit - limit / FREED_PARTS);
         for spared_bytes in [fair, 0] {
@@ -132,5 +133,13 @@ mod tests {
         let all = Vec::from_iter(idle.chain((200..208).map(|network| usage(network, 0, 4 * MIB))));
         let closed = Capacity::new(224 * MIB, 24_576).excess(&all);
         assert!(closed.len() > 1000 && closed.iter().all(|index| *index < 10_000));
+    }
+
+    #[test]
+    fn a_new_visitor_that_waits_for_the_service_outlives_idle_ones() {
+        let idle = (0..10_000).map(|_| usage(1, 30, 0));
+        let all = Vec::from_iter(idle.chain([usage(1, 0, 30 * MIB), usage(1, 2, 2304)]));
+        let closed = Capacity::new(224 * MIB, 24_576).excess(&all);
+        assert!(!closed.is_empty() && !closed.contains(&10_001));
     }
 }
