@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::future::join_all;
-use orama_actors::facts::Facts;
+use orama_actors::facts::{ClockFault, Facts};
 use orama_actors::ports::Console;
 use orama_uplink::UplinkStatus;
 use rsntp::{AsyncSntpClient, KissCode, ProtocolError, SynchronizationError};
@@ -72,6 +72,17 @@ enum ClockError {
     Kernel(#[from] nix::Error),
 }
 
+impl ClockError {
+    fn fault(&self) -> ClockFault {
+        match self {
+            Self::Silence => ClockFault::Unanswered,
+            Self::Kissed => ClockFault::Refused,
+            Self::Far(_) => ClockFault::Far,
+            Self::Disagreement | Self::Alone(_) | Self::BeforeFloor | Self::Kernel(_) => ClockFault::Unusable,
+        }
+    }
+}
+
 impl Clock {
     /// Keeps the clock synchronized. It marks the network as up only after its first attempt, so that
     /// WireGuard does not start before the clock could be stepped.
@@ -111,6 +122,7 @@ impl Clock {
             } else if matches!(corrected, Ok(_) | Err(ClockError::Far(_))) {
                 facts.clear_alarm("clock");
             }
+            facts.set_clock_fault(corrected.as_ref().err().map(ClockError::fault));
             let is_right = corrected.is_ok();
             let line = corrected
                 .unwrap_or_else(|error| format!("{NOT_SYNCHRONIZED}: {}", orama_failure::chain(&error)));
@@ -145,20 +157,6 @@ impl Clock {
         }
         time::mark_synchronized()?;
         Ok(format!("agrees with {by} ({offset:+.3} s)"))
-    }
-}
-
-/// Returns advice for the operator on a status line that starts with [`NOT_SYNCHRONIZED`].
-pub fn fix(line: &str) -> &'static str {
-    let says = |error: ClockError| line.ends_with(&error.to_string());
-    if says(ClockError::Kissed) {
-        "the servers refuse or rate-limit this address: name other ones in [time] servers with `orama config apply`"
-    } else if says(ClockError::Silence) || line.ends_with("yet") {
-        "allow outbound UDP port 123 (and TCP port 4460 for NTS) in the provider's firewall, and fix DNS if that check failed"
-    } else if line.contains("away from the time servers") {
-        "reboot the node: the clock is stepped only at boot, before WireGuard starts"
-    } else {
-        "name at least three independent servers in [time] servers with `orama config apply`, and check the NTP servers of the DHCP lease"
     }
 }
 
@@ -253,7 +251,7 @@ mod tests {
             (ClockError::Far(400.0), "reboot"),
             (ClockError::Disagreement, "three independent"),
         ] {
-            assert!(fix(&format!("{NOT_SYNCHRONIZED}: {error}")).contains(advice), "{error}");
+            assert!(error.fault().next_step().contains(advice), "{error}");
         }
     }
 

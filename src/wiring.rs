@@ -13,6 +13,7 @@ use std::time::Duration;
 use orama_actors::custody::{Record, newcomers};
 use orama_actors::enroll::preflight::{self, Conditions, Survey};
 use orama_actors::enroll::{EnrollMode, EnrollSettings, Pin};
+use orama_actors::facts::Facts;
 use orama_actors::health::HealthActor;
 use orama_actors::ports::{Console, Power, Slots};
 use orama_actors::registry::ActorRegistry;
@@ -142,7 +143,7 @@ pub async fn run_on(
         serve_gateway(&actors, uid);
     }
     let enroll = enroll_settings(&settings, &system.image, &network)?;
-    let survey = survey(platform, &network, preflight::memory_needed(&policies));
+    let survey = survey(platform, &network, facts.clone(), preflight::memory_needed(&policies));
     // Settings are derived from the statements, so they load second.
     let loading =
         (ownership.map(Arc::new), vec![Outlet::from(&registry.statements), Outlet::from(&registry.settings)]);
@@ -281,11 +282,11 @@ fn enroll_settings(settings: &Settings, image: &Image, network: &Network) -> Res
 
 /// Returns a function that reports the conditions that enrollment checks before it formats. Disk and memory
 /// are measured once, so enlarging them takes effect after a reboot.
-fn survey(platform: &dyn Platform, network: &Network, memory_needed_bytes: u64) -> Survey {
-    let (capacity, uplink, clock) = (platform.capacity(), network.uplink.clone(), network.clock.clone());
+fn survey(platform: &dyn Platform, network: &Network, facts: Facts, memory_needed_bytes: u64) -> Survey {
+    let (capacity, uplink) = (platform.capacity(), network.uplink.clone());
     Arc::new(move || Conditions {
         overlap: uplink.as_ref().and_then(|uplink| uplink.overlap()),
-        clock_is_synchronized: !clock.borrow().starts_with(crate::clock::NOT_SYNCHRONIZED),
+        clock_is_synchronized: facts.clock_fault().is_none(),
         capacity: capacity.clone(),
         memory_needed_bytes,
     })

@@ -335,11 +335,10 @@ impl Actor for ServiceActor {
                 tracing::info!(service = %self.plan.name, pid = run.child.pid(), "adopted the running service");
                 self.watch(run.clone(), context);
                 let ready = run.ready.load(Ordering::Acquire);
+                let unready = self.links.facts.unready(&self.plan.name);
                 self.apply(Event::Adopted { ready, step: run.step }, context);
-                if let Some(why) =
-                    previous.as_ref().and_then(|it| it.reason.strip_prefix(reporting::NOT_READY))
-                {
-                    self.apply(Event::Unready(why.to_owned()), context);
+                if let Some(why) = unready {
+                    self.apply(Event::Unready(why), context);
                 }
             }
             // A job that was idle between two runs lost its timer with the previous actor, so start it again.

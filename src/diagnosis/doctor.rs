@@ -10,7 +10,7 @@ use std::{fs, io};
 use futures_util::future::join_all;
 use ipnet::Ipv4Net;
 use orama_actors::describe;
-use orama_actors::facts::Member;
+use orama_actors::facts::{ClockFault, Member};
 use orama_actors::update::{Source, client};
 use orama_actors::wg::GetWireguard;
 use orama_mesh::PATH_BYTES;
@@ -23,7 +23,6 @@ use orama_protocol::logs::plain;
 use super::dns::{self, LookupError};
 use super::{Sources, echo};
 use crate::api::Node;
-use crate::clock::{self, NOT_SYNCHRONIZED};
 use crate::platform::Visibility;
 use crate::wiring::ARCH;
 
@@ -71,7 +70,7 @@ pub async fn check(sources: &Sources, node: &Node) -> Vec<Check> {
     let (resolvers, names) = (resolvers(sources), names(time_servers, url));
     let (dns, server, peers) = tokio::join!(dns(&resolvers, &names), update_server(url), peers(node));
     let clock = match sources.visibility {
-        Visibility::Machine => clock(&node.clock.borrow()),
+        Visibility::Machine => clock(node.registry.facts.clock_fault(), &node.clock.borrow()),
         Visibility::Namespaces | Visibility::Guest => Subject("clock", "").skipped("the host keeps the time"),
     };
     [dns, vec![clock, server], peers].concat()
@@ -138,10 +137,10 @@ async fn dns(resolvers: &[SocketAddr], names: &[String]) -> Vec<Check> {
 }
 
 /// Checks the result of the last poll. It sends no new query, which could make a server rate-limit the node.
-fn clock(line: &str) -> Check {
-    match line.starts_with(NOT_SYNCHRONIZED) {
-        true => Subject("clock", "").is(Failed, line, clock::fix(line)),
-        false => Subject("clock", "").ok(line),
+fn clock(fault: Option<ClockFault>, line: &str) -> Check {
+    match fault {
+        Some(fault) => Subject("clock", "").is(Failed, line, fault.next_step()),
+        None => Subject("clock", "").ok(line),
     }
 }
 

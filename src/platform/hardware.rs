@@ -8,7 +8,7 @@ use std::time::Duration;
 use orama_actors::boot::{GetStatus, ShutDown, press_power_button};
 use orama_actors::describe;
 use orama_actors::enroll::preflight::Capacity;
-use orama_actors::facts::Facts;
+use orama_actors::facts::{ClockFault, Facts};
 use orama_actors::lifecycle::machine::{Exit, Phase};
 use orama_actors::ports::{Console, Launcher};
 use orama_actors::registry::Registry;
@@ -84,6 +84,7 @@ impl Platform for Hardware {
         let mesh = Arc::new(Wireguard::behind(firewall.clone()));
         let uplink = bring_up_uplink(config.network.clone(), &[], &mesh, facts, console);
         let (state, clock) = watch::channel(format!("{NOT_SYNCHRONIZED} yet"));
+        facts.set_clock_fault(Some(ClockFault::Unanswered));
         let keeper = Clock {
             servers: config.time.servers.clone(),
             nts: config.time.nts,

@@ -4,6 +4,7 @@
 //! credentials from the settings.
 
 mod alarms;
+mod clock;
 mod decisions;
 mod direct_stop;
 #[cfg(test)]
@@ -30,6 +31,7 @@ use orama_protocol::agent::{HeldStatus, ServiceStatus, UnlockStatus};
 use orama_protocol::peers::CustodyStatus;
 use tokio::sync::watch;
 
+pub use self::clock::ClockFault;
 pub(crate) use self::machines::Machine;
 pub use self::machines::{GATEWAY, Machines, REGISTRY};
 pub(crate) use self::profiles::Active;
@@ -55,6 +57,7 @@ struct Inner {
     custody: Mutex<Option<CustodyFact>>,
     held: Mutex<Option<HeldStatus>>,
     enrolled_at: OnceLock<Instant>,
+    clock_fault: Mutex<Option<ClockFault>>,
     operators: Mutex<Vec<Ipv4Addr>>,
     alarms: Mutex<alarms::ActiveAlarms>,
     identity: identity::IdentityLayers,
@@ -67,6 +70,8 @@ struct Inner {
     services: Mutex<BTreeMap<String, ServiceStatus>>,
     /// The services whose profile was rejected, and which therefore have no actor.
     rejected: Mutex<BTreeMap<String, ServiceStatus>>,
+    /// Why the readiness probe of a service fails, for those whose probe does.
+    unready: Mutex<BTreeMap<String, String>>,
     voters: Mutex<BTreeMap<String, Vec<String>>>,
     runs: Mutex<BTreeMap<String, Run>>,
     refusals: RefusalBook,
@@ -166,6 +171,7 @@ impl Default for Facts {
             custody: Mutex::default(),
             held: Mutex::default(),
             enrolled_at: OnceLock::new(),
+            clock_fault: Mutex::default(),
             operators: Mutex::default(),
             alarms: Mutex::default(),
             identity: identity::IdentityLayers::default(),
@@ -177,6 +183,7 @@ impl Default for Facts {
             profiles: watch::Sender::default(),
             services: Mutex::default(),
             rejected: Mutex::default(),
+            unready: Mutex::default(),
             voters: Mutex::default(),
             runs: Mutex::default(),
             data_folders: tokio::sync::Mutex::default(),
@@ -341,6 +348,19 @@ impl Facts {
     ) {
         self.0.timeline.note_service(name, &status);
         lock(&self.0.services).insert(name.to_owned(), status);
+    }
+
+    pub(crate) fn publish_unready(&self, _: Publisher<publisher::Service>, name: &str, why: Option<String>) {
+        let mut unready = lock(&self.0.unready);
+        match why {
+            Some(why) => unready.insert(name.to_owned(), why),
+            None => unready.remove(name),
+        };
+    }
+
+    /// Returns why the service's readiness probe fails, if it does.
+    pub(crate) fn unready(&self, name: &str) -> Option<String> {
+        lock(&self.0.unready).get(name).cloned()
     }
 
     pub(crate) fn publish_rejected(

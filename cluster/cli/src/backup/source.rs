@@ -9,7 +9,7 @@ use clap::Args;
 use orama_backup::age::Identity;
 use orama_backup::{Backup, Bucket, Source, TarReader, context};
 use orama_config::settings::backup::Backup as BucketSettings;
-use orama_config::settings::{HIDDEN, Settings};
+use orama_config::settings::{Settings, SettingsError};
 use orama_protocol::backup::{BackupList, Part, Summary};
 use ureq::tls::RootCerts;
 use zeroize::Zeroizing;
@@ -95,17 +95,16 @@ pub fn bucket(file: Option<&PathBuf>, connection: &Connection) -> Result<(Bucket
         Some(path) => {
             let invalid = |error: &dyn std::error::Error| {
                 let cause = text::printable(&orama_failure::chain(error), 1000);
-                let next = match cause.contains(HIDDEN) {
-                    true => {
-                        "`orama config get` hides secrets; fill them in, or make a new key for the bucket"
-                    }
-                    false => "correct the file",
-                };
-                Failure::new(Exit::Usage, format!("cannot read {}: {cause}", path.display())).next(next)
+                Failure::new(Exit::Usage, format!("cannot read {}: {cause}", path.display()))
+                    .next("correct the file")
             };
             let text =
                 bounded::read_secret_or_stdin(path, SETTINGS_LIMIT_BYTES).map_err(|error| invalid(&error))?;
-            Settings::parse(&text).map_err(|error| invalid(&error))?
+            Settings::parse(&text).map_err(|error| match error {
+                SettingsError::NoSecret(_) => invalid(&error)
+                    .next("`orama config get` hides secrets; fill them in, or make a new key for the bucket"),
+                _ => invalid(&error),
+            })?
         }
     };
     let settings = settings.backup.ok_or_else(|| {

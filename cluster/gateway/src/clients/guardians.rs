@@ -20,8 +20,6 @@ use super::transport;
 use crate::node::Node;
 use crate::token::is_hex;
 
-/// Begins the reason if a guardian did not answer at all.
-pub const SILENT: &str = "unreachable";
 /// How long a guardian may take; a revocation writes into the header of a node's volume.
 const LIMIT: Duration = Duration::from_secs(10);
 /// What the operator token of a node's guardian is derived for.
@@ -51,7 +49,7 @@ impl Guardians {
     }
 
     /// None: a guardian that holds nothing down, or does not know this token at all.
-    pub async fn list(&self, node: &Node, token: &Redacted) -> Result<Option<HoldList>, String> {
+    pub async fn list(&self, node: &Node, token: &Redacted) -> Result<Option<HoldList>, GuardianError> {
         let sent = self.client.get(url(node)).bearer_auth(token.expose()).send();
         let list = answer::<HoldList, _>(sent).await?;
         Ok(list.map(tame))
@@ -64,14 +62,28 @@ impl Guardians {
         token: &Redacted,
         about: &str,
         decision: &HoldDecision,
-    ) -> Result<HoldDecided, String> {
+    ) -> Result<HoldDecided, GuardianError> {
         let wg_ip = about.strip_prefix("node-").and_then(|wg_ip| wg_ip.parse::<Ipv4Addr>().ok());
         let query = wg_ip.map(|wg_ip| format!("?wg_ip={wg_ip}")).unwrap_or_default();
         let sent =
             self.client.post(format!("{}{query}", url(node))).bearer_auth(token.expose()).send_json(decision);
         let decided = answer(sent).await?;
-        decided.ok_or_else(|| "it does not accept decisions, or holds no share of this node".to_owned())
+        decided.ok_or(GuardianError::NoDecisions)
     }
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum GuardianError {
+    #[error("unreachable: {0}")]
+    Unreachable(String),
+    #[error("it answered {status}: {said}")]
+    Refused { status: u16, said: String },
+    #[error("it does not accept decisions, or holds no share of this node")]
+    NoDecisions,
+    #[error("its answer is not understood")]
+    NotUnderstood,
+    #[error("its response was cut short: {0}")]
+    CutShort(PayloadError),
 }
 
 fn url(node: &Node) -> String {
@@ -81,13 +93,13 @@ fn url(node: &Node) -> String {
 /// None: 404 or 405.
 async fn answer<T, S>(
     sent: impl Future<Output = Result<ClientResponse<S>, SendRequestError>>,
-) -> Result<Option<T>, String>
+) -> Result<Option<T>, GuardianError>
 where
     T: DeserializeOwned,
     S: Stream<Item = Result<Bytes, PayloadError>> + Unpin,
 {
     let work = async {
-        let mut response = sent.await.map_err(|error| format!("{SILENT}: {error}"))?;
+        let mut response = sent.await.map_err(|error| GuardianError::Unreachable(error.to_string()))?;
         let status = response.status();
         if matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) {
             return Ok(None);
@@ -95,17 +107,15 @@ where
         if !status.is_success() {
             let said = response.json::<ErrorBody>().limit(BODY_LIMIT_BYTES).await;
             let said = said.map(|body| printable(&body.error, WORDS)).unwrap_or_default();
-            return Err(format!("it answered {}: {said}", status.as_u16()));
+            return Err(GuardianError::Refused { status: status.as_u16(), said });
         }
         let body = response.json::<T>().limit(BODY_LIMIT_BYTES).await;
         body.map(Some).map_err(|error| match error {
-            JsonPayloadError::ContentType | JsonPayloadError::Deserialize(_) => {
-                "its answer is not understood".to_owned()
-            }
-            JsonPayloadError::Payload(error) => format!("its response was cut short: {error}"),
+            JsonPayloadError::ContentType | JsonPayloadError::Deserialize(_) => GuardianError::NotUnderstood,
+            JsonPayloadError::Payload(error) => GuardianError::CutShort(error),
         })
     };
-    let late = |_| Err(format!("{SILENT}: no answer in {} s", LIMIT.as_secs()));
+    let late = |_| Err(GuardianError::Unreachable(format!("no answer in {} s", LIMIT.as_secs())));
     tokio::time::timeout(LIMIT, work).await.unwrap_or_else(late)
 }
 

@@ -13,7 +13,7 @@ use orama_protocol::guardian::{HoldDecision, HoldList};
 use orama_protocol::states::HoldState;
 
 use super::Wake;
-use crate::clients::guardians::{self, Guardians, SILENT};
+use crate::clients::guardians::{self, GuardianError, Guardians};
 use crate::clients::mesh::{MeshControl, MeshError};
 use crate::clients::sql::SqlError;
 use crate::registry::prefetch::ReadSet;
@@ -202,11 +202,10 @@ impl Alarms {
             let open = everybody.iter().filter(|(node, _)| !revocation.told.contains(&node.node_id));
             let open: Vec<(Node, Redacted)> =
                 open.filter(|(node, _)| node.node_id != revocation.node_id).cloned().collect();
-            let mut answers =
+            let Decided { unreachable, .. } =
                 self.tell_revoked(guardians, &revocation.node_id, &revocation.owner, open).await?;
             // Waiting for a dead guardian once for each revocation would delay the next look for held keys.
-            answers.retain(|it| it.answer.starts_with(SILENT));
-            everybody.retain(|(node, _)| answers.iter().all(|silent| silent.node_id != node.node_id));
+            everybody.retain(|(node, _)| !unreachable.contains(&node.node_id));
         }
         Ok(())
     }
@@ -245,7 +244,7 @@ impl Alarms {
                     lists.insert(node_id, list);
                 }
                 Ok(None) => {}
-                Err(why) => tracing::debug!(node_id, why, "cannot list a guardian's held key requests"),
+                Err(why) => tracing::debug!(node_id, %why, "cannot list a guardian's held key requests"),
             }
         }
         self.watch.replace(since, lists);
@@ -277,7 +276,7 @@ impl Alarms {
             decision: "approve".into(),
             address: board::address_at(&lists, &guardian.node_id, &owner, address.as_deref()),
         };
-        let answers = decide(&guardians, &node.node_id, &decision, asked).await;
+        let answers = decide(&guardians, &node.node_id, &decision, asked).await.answers;
         self.recheck.notify_one();
         Ok(answers)
     }
@@ -288,16 +287,16 @@ impl Alarms {
         node_id: &str,
         owner: &str,
         asked: Vec<(Node, Redacted)>,
-    ) -> Result<Vec<GuardianAnswer>, SqlError> {
+    ) -> Result<Decided, SqlError> {
         let decision =
             |_: &Node| HoldDecision { owner: owner.to_owned(), decision: "revoke".into(), address: None };
-        let answers = decide(guardians, node_id, &decision, asked).await;
-        let done = answers.iter().filter(|answer| answer.done).map(|answer| answer.node_id.clone());
+        let decided = decide(guardians, node_id, &decision, asked).await;
+        let done = decided.answers.iter().filter(|answer| answer.done).map(|answer| answer.node_id.clone());
         let (owner, done): (String, Vec<String>) = (owner.to_owned(), done.collect());
         if !done.is_empty() {
             self.store(move |this| this.registry.revocation_told(&owner, &done)).await?;
         }
-        Ok(answers)
+        Ok(decided)
     }
 }
 
@@ -312,26 +311,36 @@ pub enum DecisionError {
     Store(#[from] SqlError),
 }
 
+/// What the guardians answered to a decision.
+struct Decided {
+    answers: Vec<GuardianAnswer>,
+    /// The node ids of the guardians that did not answer at all.
+    unreachable: Vec<String>,
+}
+
 async fn decide(
     guardians: &Guardians,
     about: &str,
     decision_for: &impl Fn(&Node) -> HoldDecision,
     asked: Vec<(Node, Redacted)>,
-) -> Vec<GuardianAnswer> {
+) -> Decided {
     let asked = asked.into_iter().map(|(node, token)| async move {
         let decision = decision_for(&node);
-        let (done, answer) = match guardians.decide(&node, &token, about, &decision).await {
+        let reply = guardians.decide(&node, &token, about, &decision).await;
+        let unreachable = matches!(reply, Err(GuardianError::Unreachable(_))).then(|| node.node_id.clone());
+        let (done, answer) = match reply {
             Ok(decided) if decided.durable => (true, decided.status),
             Ok(decided) => {
                 (decision.decision == "approve", format!("{}, not on its disk yet", decided.status))
             }
-            Err(why) => (false, why),
+            Err(why) => (false, why.to_string()),
         };
-        GuardianAnswer { node_id: node.node_id, done, answer }
+        (GuardianAnswer { node_id: node.node_id, done, answer }, unreachable)
     });
-    let mut answers: Vec<_> = stream::iter(asked).buffer_unordered(AT_ONCE).collect().await;
-    answers.sort_by(|left, right| left.node_id.cmp(&right.node_id));
-    answers
+    let (mut answers, unreachable): (Vec<_>, Vec<_>) =
+        stream::iter(asked).buffer_unordered(AT_ONCE).unzip().await;
+    answers.sort_by(|left: &GuardianAnswer, right| left.node_id.cmp(&right.node_id));
+    Decided { answers, unreachable: unreachable.into_iter().flatten().collect() }
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ impl Alarms {
                 let stored = self.store(move |this| this.registry.add_revocation(&revoked, &node_id, now()));
                 stored.await?;
                 let told = self.tell_revoked(guardians, &node.node_id, &owner, known.guardians()).await;
-                Ok(told?)
+                Ok(told?.answers)
             }
             // In a small cluster the wallet keeps the keys, so there is no share to delete.
             Err(board::OwnerProblem::Unknown(_))
