@@ -5,6 +5,7 @@
 mod audit;
 pub mod auth;
 pub(crate) mod command;
+mod compat;
 mod diagnosis;
 mod files;
 mod genesis;
@@ -40,7 +41,7 @@ use actix_web::{
 use orama_actors::describe;
 use orama_actors::facts::Scope;
 use orama_actors::membership::CommonServices;
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::supervise::Unavailable;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::AGENT_PORT;
@@ -71,6 +72,7 @@ use crate::agent_log::AgentLog;
 use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
 use auth::{Gate, Rejection};
+pub use compat::{Node, serve};
 
 /// Largest request body, bytes. The largest real one is a command of under 100 bytes.
 const BODY_LIMIT_BYTES: usize = 64 * 1024;
@@ -85,8 +87,8 @@ const AGENT: &str = "agent";
 
 /// What every handler needs.
 #[derive(Clone)]
-pub struct Node {
-    pub registry: Registry,
+pub(crate) struct NodeContext {
+    pub registry: ActorRegistry,
     pub log: AgentLog,
     /// Version of the image, from the verified root.
     pub version: Arc<str>,
@@ -105,7 +107,7 @@ pub struct Node {
     pub volume_root: PathBuf,
 }
 
-impl Node {
+impl NodeContext {
     /// Returns the owner after all the successions that this node knows.
     pub fn current_owner(&self) -> Option<orama_wallet::owner::Owner> {
         self.owner.map(|wallet| self.registry.facts.owner(wallet))
@@ -129,19 +131,14 @@ impl Node {
 }
 
 /// Binds the API to `address`, which must be an address of the WireGuard interface.
-pub fn serve(node: Node, address: Ipv4Addr) -> std::io::Result<Server> {
-    let sources = Sources::of_volume(&node.volume_root);
-    serve_with(node, sources, address)
-}
-
-pub(crate) fn serve_with(node: Node, sources: Sources, address: Ipv4Addr) -> std::io::Result<Server> {
+pub(crate) fn serve_with(node: NodeContext, sources: Sources, address: Ipv4Addr) -> std::io::Result<Server> {
     if address.is_unspecified() {
         return Err(std::io::Error::other("refusing to listen on every address"));
     }
     listen(node, sources, orama_http::listen(SocketAddr::from((address, AGENT_PORT)))?)
 }
 
-fn listen(node: Node, sources: Sources, socket: TcpListener) -> std::io::Result<Server> {
+fn listen(node: NodeContext, sources: Sources, socket: TcpListener) -> std::io::Result<Server> {
     let connections = Connections::with_each(CONNECTIONS, CONNECTIONS_EACH);
     let terms = Terms {
         connections: Arc::clone(&connections),
@@ -158,7 +155,7 @@ fn listen(node: Node, sources: Sources, socket: TcpListener) -> std::io::Result<
     })
 }
 
-fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
+fn routes(config: &mut web::ServiceConfig, node: NodeContext, sources: Sources) {
     let gate = Gate::new(node.registry.facts.clone());
     // A list with 250 invited peers and 250 dismissals takes a third of its limit, and more if the owner has
     // several wallets.
@@ -213,13 +210,13 @@ fn routes(config: &mut web::ServiceConfig, node: Node, sources: Sources) {
 }
 
 /// Whether a request may name this service: it is a standard one, or this image has a profile for it.
-fn known_service(node: &Node, name: &str) -> bool {
+fn known_service(node: &NodeContext, name: &str) -> bool {
     let facts = &node.registry.facts;
     let has_profile = facts.policy(name).is_some() || facts.services().contains_key(name);
     name != AGENT && (LOG_SERVICES.contains(&name) || has_profile)
 }
 
-fn refuse_name(node: &Node) -> HttpResponse {
+fn refuse_name(node: &NodeContext) -> HttpResponse {
     let mut names: BTreeSet<String> = node.registry.facts.services().into_keys().collect();
     names.extend(LOG_SERVICES.map(str::to_owned));
     let names: Vec<String> = names.into_iter().collect();

@@ -24,7 +24,7 @@ use orama_actors::services::Roster;
 use orama_protocol::diagnosis::{Diagnosis, ENTRIES_MAX, Topic};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::api::Node;
+use crate::api::NodeContext;
 use crate::platform::{Platform, RESOLV_CONF, Settings, Visibility};
 
 /// The maximum number of concurrent requests, enough for a node's web page and an operator at the CLI. A hung
@@ -121,7 +121,11 @@ impl Sources {
         self.run.join(RESOLV_CONF)
     }
 
-    pub(crate) async fn diagnose(&self, node: &Node, topic: Topic) -> Result<Diagnosis, DiagnosisError> {
+    pub(crate) async fn diagnose(
+        &self,
+        node: &NodeContext,
+        topic: Topic,
+    ) -> Result<Diagnosis, DiagnosisError> {
         let allowed = match topic {
             Topic::Kernel => self.visibility == Visibility::Machine,
             Topic::Processes | Topic::Sockets => self.visibility != Visibility::Guest,
@@ -149,7 +153,7 @@ impl Sources {
         result.unwrap_or_else(|_| Err(io::Error::other("the thread panicked"))).map_err(failed)
     }
 
-    async fn examine(&self, node: &Node, topic: Topic) -> io::Result<Diagnosis> {
+    async fn examine(&self, node: &NodeContext, topic: Topic) -> io::Result<Diagnosis> {
         let mut found = Diagnosis::default();
         let notes = &mut found.notes;
         match topic {

@@ -32,7 +32,7 @@ use tokio::sync::watch;
 
 use self::actors::ActorParts;
 pub use self::compat::Actors;
-use crate::api::{self, Node};
+use crate::api::{self, NodeContext};
 use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
 use crate::image::Image;
@@ -155,8 +155,8 @@ pub async fn run_on(
         });
     }
 
-    let node = Node {
-        registry: registry.clone().into(),
+    let node = NodeContext {
+        registry: registry.clone(),
         log: screen.log.clone(),
         version: Arc::clone(&system.image.version),
         slot: system.image.slot.letter(),
@@ -310,12 +310,12 @@ fn serve_gateway(actors: &ActorParts, uid: u32) {
 }
 
 /// Serves the agent's API, starting once the node has a mesh address and a token.
-pub async fn serve_api(node: Node) {
+pub async fn serve_api(node: api::Node) {
     let sources = Sources::of_volume(&node.volume_root);
-    serve_api_with(node, sources).await;
+    serve_api_with(node.into(), sources).await;
 }
 
-async fn serve_api_with(node: Node, sources: Sources) {
+async fn serve_api_with(node: NodeContext, sources: Sources) {
     let mut facts = node.registry.facts.watch();
     let ready = facts.wait_for(|facts| facts.identity.is_some() && facts.api_token.is_some()).await;
     let Some(identity) = ready.ok().and_then(|facts| facts.identity.clone()) else { return };

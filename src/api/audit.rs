@@ -5,9 +5,9 @@ use orama_actors::custody::{Witness, WitnessProblem};
 use orama_protocol::audit::Advance;
 use orama_protocol::errors::ErrorCode;
 
-use super::{Node, reply};
+use super::{NodeContext, reply};
 
-pub async fn witness(node: web::Data<Node>, advance: web::Json<Advance>) -> HttpResponse {
+pub async fn witness(node: web::Data<NodeContext>, advance: web::Json<Advance>) -> HttpResponse {
     let answer = node.registry.custody.ask(Witness(advance.into_inner())).await;
     reply(
         answer,

@@ -15,7 +15,7 @@ use orama_protocol::errors::ErrorCode;
 use orama_wallet::statement::Deed;
 
 use super::auth::Gate;
-use super::{Node, done, ok, refuse, reply, status, unavailable};
+use super::{NodeContext, done, ok, refuse, reply, status, unavailable};
 
 /// Longest time an answer waits for services to stop: the gateway gives up after 15 s.
 const STOP_WAIT: Duration = Duration::from_secs(12);
@@ -25,7 +25,7 @@ const NAME_LIMIT: usize = 64;
 pub async fn command(
     request: HttpRequest,
     gate: web::Data<Gate>,
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     last: web::Data<status::Last>,
     list: web::Data<super::list::LastList>,
     body: web::Json<CommandRequest>,
@@ -84,7 +84,7 @@ pub async fn command(
 }
 
 /// Starts the services again after all were stopped. Running services are not restarted.
-async fn start_all(node: &Node) -> HttpResponse {
+async fn start_all(node: &NodeContext) -> HttpResponse {
     match node.registry.boot.ask(BootEvent(Event::StartServices)).await {
         Ok(Verdict::Accepted | Verdict::Ignored) => done("starting"),
         Ok(Verdict::Denied(why)) => refuse(ErrorCode::Conflict, why),
@@ -92,14 +92,14 @@ async fn start_all(node: &Node) -> HttpResponse {
     }
 }
 
-async fn shut_down(node: &Node, exit: Exit, status: &str) -> HttpResponse {
+async fn shut_down(node: &NodeContext, exit: Exit, status: &str) -> HttpResponse {
     let answer = node.registry.boot.ask(ShutDown { exit, why: "asked for by the gateway".into() }).await;
     reply(answer, |()| ok(status), |_| ErrorCode::Conflict)
 }
 
 /// Makes this node leave its cluster permanently. The gateway asks for that once the node holds no shares.
 /// In a self-hosted cluster the request needs the owner's dismissal.
-async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
+async fn leave(node: &NodeContext, dismissal: Option<String>) -> HttpResponse {
     match node.registry.custody.ask(MayLeave(dismissal)).await {
         Ok(Ok(true)) => {}
         Ok(Ok(false)) => {
@@ -114,7 +114,7 @@ async fn leave(node: &Node, dismissal: Option<String>) -> HttpResponse {
     carry_out_leave(node).await
 }
 
-pub(crate) async fn carry_out_leave(node: &Node) -> HttpResponse {
+pub(crate) async fn carry_out_leave(node: &NodeContext) -> HttpResponse {
     // The leave is a task of its own, so that a disconnect does not cancel it. Its first step takes the
     // registry from this node's gateway, which then closes its connections.
     let node = node.clone();

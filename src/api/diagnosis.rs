@@ -6,7 +6,7 @@ use orama_protocol::diagnosis::Topic;
 use orama_protocol::errors::ErrorCode;
 use serde::Deserialize;
 
-use super::{Node, refuse};
+use super::{NodeContext, refuse};
 use crate::diagnosis::{DiagnosisError, Sources};
 
 #[derive(Deserialize)]
@@ -16,7 +16,7 @@ pub struct Query {
 }
 
 pub async fn diagnosis(
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     sources: web::Data<Sources>,
     query: web::Query<Query>,
 ) -> HttpResponse {

@@ -14,9 +14,13 @@ use orama_protocol::errors::ErrorCode;
 use orama_sandbox::{Archive, GoOn};
 use orama_volume::vault::AGENT_DIRECTORY;
 
-use super::{Node, refuse};
+use super::{NodeContext, refuse};
 
-pub async fn files(node: web::Data<Node>, query: web::Query<FilesQuery>, piece: web::Bytes) -> HttpResponse {
+pub async fn files(
+    node: web::Data<NodeContext>,
+    query: web::Query<FilesQuery>,
+    piece: web::Bytes,
+) -> HttpResponse {
     // The step continues if the client disconnects, because a stopped service must be started again.
     let step = orama_runtime::spawn("service-files", async move {
         // The lock also keeps steps, which may take minutes, from using up the API's few blocking threads.
@@ -32,7 +36,7 @@ pub async fn files(node: web::Data<Node>, query: web::Query<FilesQuery>, piece: 
 }
 
 struct Folder<'a> {
-    node: &'a Node,
+    node: &'a NodeContext,
     name: String,
     data: PathBuf,
 }
@@ -49,7 +53,7 @@ fn is_up(state: Option<ServiceState>) -> bool {
 
 impl<'a> Folder<'a> {
     /// The name is looked up before it becomes part of a path.
-    fn of(node: &'a Node, name: &str) -> Result<Self> {
+    fn of(node: &'a NodeContext, name: &str) -> Result<Self> {
         let declared = node.registry.facts.services().remove(name).and_then(|service| service.backup);
         match declared.and_then(|declared| declared.folder).map(PathBuf::from) {
             Some(data) if data.starts_with(&node.volume_root) => Ok(Self { node, name: name.into(), data }),

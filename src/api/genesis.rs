@@ -20,7 +20,7 @@ use orama_protocol::genesis::UnlockRequest;
 use orama_wallet::statement::UnlockKind;
 use zeroize::Zeroizing;
 
-use super::{Node, ok, refuse, unavailable};
+use super::{NodeContext, ok, refuse, unavailable};
 
 /// Bytes of a volume key.
 const KEY_BYTES: usize = 32;
@@ -29,7 +29,7 @@ const UNLOCK_LIMIT_BYTES: usize = 4096;
 /// How long the body of an unlock request may take to arrive.
 const UNLOCK_LIMIT: Duration = Duration::from_secs(5);
 
-pub async fn unlock(node: web::Data<Node>, body: web::Payload) -> HttpResponse {
+pub async fn unlock(node: web::Data<NodeContext>, body: web::Payload) -> HttpResponse {
     let mut response = match read(body).await.and_then(|request| message(&request)) {
         Ok(message) => {
             respond(node.registry.unlock.ask(message).await.map(|it| it.map(|()| ok("unlocking"))))
@@ -100,17 +100,17 @@ fn challenge(text: &str) -> Option<[u8; 32]> {
     base16ct::lower::decode_vec(text).ok()?.try_into().ok()
 }
 
-pub async fn sealed_key(node: web::Data<Node>) -> HttpResponse {
+pub async fn sealed_key(node: web::Data<NodeContext>) -> HttpResponse {
     respond(node.registry.unlock.ask(GetGenesisKey).await)
 }
 
 /// Issues the challenge for an unlock with a recovery file.
-pub async fn challenge_for_recovery(node: web::Data<Node>) -> HttpResponse {
+pub async fn challenge_for_recovery(node: web::Data<NodeContext>) -> HttpResponse {
     respond(node.registry.unlock.ask(GetChallenge).await)
 }
 
 /// Serves the sealed key, from which the CLI writes a recovery file.
-pub async fn recovery_key(node: web::Data<Node>) -> HttpResponse {
+pub async fn recovery_key(node: web::Data<NodeContext>) -> HttpResponse {
     respond(node.registry.unlock.ask(GetRecoveryKey).await)
 }
 

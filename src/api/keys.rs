@@ -5,9 +5,9 @@ use orama_actors::custody::{CheckKey, ProveWallet, RenewRecovery, VerifyShares};
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::keys::{RecoveryCopy, RenewalRequest};
 
-use super::{Node, code_of_status, refuse, reply, unavailable};
+use super::{NodeContext, code_of_status, refuse, reply, unavailable};
 
-pub async fn check(node: web::Data<Node>) -> HttpResponse {
+pub async fn check(node: web::Data<NodeContext>) -> HttpResponse {
     match node.registry.custody.ask(CheckKey).await {
         Ok(Some(check)) => HttpResponse::Ok().json(check),
         Ok(None) => refuse(
@@ -18,7 +18,7 @@ pub async fn check(node: web::Data<Node>) -> HttpResponse {
     }
 }
 
-pub async fn shares(node: web::Data<Node>) -> HttpResponse {
+pub async fn shares(node: web::Data<NodeContext>) -> HttpResponse {
     match node.registry.custody.ask(VerifyShares).await {
         Ok(Some(check)) => HttpResponse::Ok().json(check),
         Ok(None) => refuse(
@@ -29,7 +29,7 @@ pub async fn shares(node: web::Data<Node>) -> HttpResponse {
     }
 }
 
-pub async fn renew(node: web::Data<Node>, body: web::Json<RenewalRequest>) -> HttpResponse {
+pub async fn renew(node: web::Data<NodeContext>, body: web::Json<RenewalRequest>) -> HttpResponse {
     reply(
         node.registry.custody.ask(RenewRecovery(body.into_inner())).await,
         |it| it,
@@ -37,7 +37,7 @@ pub async fn renew(node: web::Data<Node>, body: web::Json<RenewalRequest>) -> Ht
     )
 }
 
-pub async fn prove_wallet(node: web::Data<Node>, body: web::Json<RecoveryCopy>) -> HttpResponse {
+pub async fn prove_wallet(node: web::Data<NodeContext>, body: web::Json<RecoveryCopy>) -> HttpResponse {
     let answer = node.registry.custody.ask(ProveWallet(body.into_inner())).await;
     reply(
         answer,

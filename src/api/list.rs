@@ -13,7 +13,7 @@ use orama_protocol::errors::ErrorCode;
 use orama_protocol::peers::{PeerList, is_heard, moved};
 use serde_json::json;
 
-use super::{Node, peers, refuse, reply};
+use super::{NodeContext, peers, refuse, reply};
 
 #[derive(Default)]
 pub struct LastList(Mutex<Arc<Accepted>>);
@@ -54,7 +54,7 @@ impl LastList {
 }
 
 pub async fn whole(
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     last: web::Data<LastList>,
     list: web::Json<PeerList>,
 ) -> HttpResponse {
@@ -68,7 +68,7 @@ pub async fn whole(
 }
 
 pub async fn delta(
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     last: web::Data<LastList>,
     delta: web::Json<Delta>,
 ) -> HttpResponse {

@@ -15,7 +15,7 @@ use orama_protocol::errors::ErrorCode;
 use orama_protocol::logs::{LogExcerpt, LogPage, LogQuery};
 use serde::Deserialize;
 
-use super::{AGENT, Node, known_service, refuse, refuse_name};
+use super::{AGENT, NodeContext, known_service, refuse, refuse_name};
 use crate::diagnosis::Sources;
 
 /// The limit on log text in one response, in bytes of JSON. It is half of what a gateway accepts, because
@@ -36,7 +36,7 @@ pub struct Query {
 }
 
 pub async fn logs(
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     sources: web::Data<Sources>,
     query: web::Query<Query>,
 ) -> HttpResponse {
@@ -62,7 +62,7 @@ pub async fn logs(
 }
 
 pub async fn search(
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     sources: web::Data<Sources>,
     query: web::Query<LogQuery>,
 ) -> HttpResponse {
@@ -108,7 +108,7 @@ fn parse(query: &LogQuery) -> Result<(Filter, BTreeMap<String, Cursor>), String>
 
 /// The logs that a request names.
 struct Selection {
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     sources: web::Data<Sources>,
     /// `None` selects every log.
     service: Option<String>,
@@ -149,7 +149,7 @@ impl Selection {
 
 /// Runs `read` on the API's own bounded pool of blocking threads.
 async fn respond<T: serde::Serialize + Send + 'static>(
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     sources: web::Data<Sources>,
     service: Option<String>,
     read: impl FnOnce(Selection) -> Result<T, TailError> + Send + 'static,

@@ -13,7 +13,7 @@ use orama_protocol::agent::ServiceState;
 use orama_protocol::errors::ErrorCode;
 use orama_sandbox::CGROUP_BASE;
 
-use super::{Node, refuse};
+use super::{NodeContext, refuse};
 use crate::console::uptime_seconds;
 use crate::diagnosis::{Sources, tasks};
 use crate::facts;
@@ -21,7 +21,7 @@ use crate::facts;
 /// What Prometheus asks for (exposition formats, text version).
 const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub async fn metrics(node: web::Data<Node>, sources: web::Data<Sources>) -> HttpResponse {
+pub async fn metrics(node: web::Data<NodeContext>, sources: web::Data<Sources>) -> HttpResponse {
     let programs = tasks::gather(&sources, &node).await.into_iter();
     let known: Vec<_> = programs.filter_map(|(program, tasks)| Some((program, tasks.ok()?))).collect();
     let tasks = orama_runtime::metrics("orama_task", &known);
@@ -42,7 +42,7 @@ fn usage(facts: &Facts, service: &str) -> Option<Usage> {
     Some(Usage { pids: u64::try_from(processes.lines().count()).ok(), ..Usage::default() })
 }
 
-fn render(node: &Node) -> String {
+fn render(node: &NodeContext) -> String {
     let (known, mut page) = (&node.registry.facts, Page::default());
     let alarms = known.alarms();
     page.family("orama_agent_info", "gauge", "The image's version.");

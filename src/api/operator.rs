@@ -11,13 +11,17 @@ use orama_protocol::agent::Action;
 use orama_protocol::recovery::{CLUSTER_SECRET_PATH, OWNER_PARAMETER};
 use orama_wallet::statement::Deed;
 
-use super::Node;
+use super::NodeContext;
 
 /// The signature at genesis also covers an adoption that follows within this time, as older CLIs expect.
 const ADOPTION: Duration = Duration::from_secs(3600);
 
 /// Checks a command other than `status`. A command that carries its own signature is verified later.
-pub async fn refusal_of_command(request: &HttpRequest, node: &Node, action: Action) -> Option<HttpResponse> {
+pub async fn refusal_of_command(
+    request: &HttpRequest,
+    node: &NodeContext,
+    action: Action,
+) -> Option<HttpResponse> {
     let needs_dismissal = async || matches!(node.registry.custody.ask(MayLeave(None)).await, Ok(Ok(false)));
     if action == Action::Poweroff || (action == Action::Leave && needs_dismissal().await) {
         return None;
@@ -26,18 +30,18 @@ pub async fn refusal_of_command(request: &HttpRequest, node: &Node, action: Acti
 }
 
 /// Whether the request comes through a file's tunnel. A handler of `GET` must then leave out secrets.
-pub fn is_from_file(request: &HttpRequest, node: &Node) -> bool {
+pub fn is_from_file(request: &HttpRequest, node: &NodeContext) -> bool {
     let source = request.peer_addr().map(|address| address.ip().to_canonical());
     matches!(source, Some(IpAddr::V4(source)) if node.registry.facts.is_operator(source))
 }
 
 pub fn refusal_unless_signed(request: &HttpRequest) -> Option<HttpResponse> {
-    let node = request.app_data::<web::Data<Node>>()?;
+    let node = request.app_data::<web::Data<NodeContext>>()?;
     if is_from_file(request, node) { refusal_of_anyone(request, node) } else { None }
 }
 
 /// Demands the owner's signature whatever the caller's address, as [`CLUSTER_SECRET_PATH`] requires.
-pub fn refusal_of_anyone(request: &HttpRequest, node: &Node) -> Option<HttpResponse> {
+pub fn refusal_of_anyone(request: &HttpRequest, node: &NodeContext) -> Option<HttpResponse> {
     let facts = node.registry.facts.node();
     let is_genesis = facts.identity.is_some_and(|identity| identity.first == Some(true));
     let is_adoption = [CLUSTER_SECRET_PATH, "/v1/agent/peers"].contains(&path(request));

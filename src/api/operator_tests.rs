@@ -25,8 +25,8 @@ fn wallet(byte: u8) -> SecretKey {
     SecretKey::from_bytes(&[byte; 32]).unwrap()
 }
 
-fn genesis_node() -> Node {
-    let node = Node { owner: Some(wallet(1).public_key().address()), ..crate::api::tests::node() };
+fn genesis_node() -> NodeContext {
+    let node = NodeContext { owner: Some(wallet(1).public_key().address()), ..crate::api::tests::node() };
     let facts = &node.registry.facts;
     facts.set_api_token(ApiToken { digest: Sha256::digest("token").into(), scope: Scope::Full });
     facts.set_identity(Identity { node_id: "n".into(), wg_ip: [10, 0, 0, 1].into(), first: Some(true) });
@@ -34,7 +34,7 @@ fn genesis_node() -> Node {
     node
 }
 
-async fn is_refused(node: &Node, from: Ipv4Addr, (method, path, body): (&str, &str, &str)) -> bool {
+async fn is_refused(node: &NodeContext, from: Ipv4Addr, (method, path, body): (&str, &str, &str)) -> bool {
     let (node, sources) = (node.clone(), Sources::of_volume(&node.volume_root));
     let app = App::new().wrap(from_fn(check_token)).configure(|config| routes(config, node, sources));
     let request = test::TestRequest::with_uri(path)

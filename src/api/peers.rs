@@ -11,10 +11,10 @@ use orama_mesh::PublicKey;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::peers::{Dismissal, Endpoints, EndpointsTaken, PEERS_MAX};
 
-use super::{Node, ok, operator, refuse, reply};
+use super::{NodeContext, ok, operator, refuse, reply};
 
 /// The request needs the token like any other, but the owner's signature is what authorizes a dismissal.
-pub async fn dismissal(node: web::Data<Node>, machine: web::Json<Dismissal>) -> HttpResponse {
+pub async fn dismissal(node: web::Data<NodeContext>, machine: web::Json<Dismissal>) -> HttpResponse {
     if let Some(why) = node.common.would_lose_quorum(&machine.node_id).await {
         return refuse(ErrorCode::Conflict, why);
     }
@@ -34,7 +34,7 @@ pub fn code_of(problem: &PeersProblem) -> ErrorCode {
 
 /// Every credential of the cluster is derived from this secret, so reading it needs the signature of the
 /// owner, if there is one.
-pub async fn cluster_secret(request: HttpRequest, node: web::Data<Node>) -> HttpResponse {
+pub async fn cluster_secret(request: HttpRequest, node: web::Data<NodeContext>) -> HttpResponse {
     if let Some(refusal) = operator::refusal_of_anyone(&request, &node) {
         return refusal;
     }
@@ -44,7 +44,7 @@ pub async fn cluster_secret(request: HttpRequest, node: web::Data<Node>) -> Http
 /// This route also works while the volume is locked, when a peer list would be refused. Nodes whose addresses
 /// changed during a power outage need it to find each other. The token's digest in the header suffices,
 /// because WireGuard corrects a false endpoint at the peer's next packet.
-pub async fn endpoints(node: web::Data<Node>, asked: web::Json<Endpoints>) -> HttpResponse {
+pub async fn endpoints(node: web::Data<NodeContext>, asked: web::Json<Endpoints>) -> HttpResponse {
     let asked = asked.into_inner().endpoints;
     if asked.len() > PEERS_MAX {
         return refuse(

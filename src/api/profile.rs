@@ -5,14 +5,14 @@ use actix_web::{HttpResponse, web};
 use orama_protocol::errors::ErrorCode;
 use serde::Deserialize;
 
-use super::{Node, refuse};
+use super::{NodeContext, refuse};
 
 #[derive(Deserialize)]
 pub struct Query {
     service: String,
 }
 
-pub async fn profile(node: web::Data<Node>, query: web::Query<Query>) -> HttpResponse {
+pub async fn profile(node: web::Data<NodeContext>, query: web::Query<Query>) -> HttpResponse {
     match node.registry.facts.release_profile(&query.service) {
         Some(profile) => HttpResponse::Ok().json(&*profile),
         None => refuse(

@@ -7,7 +7,7 @@ use orama_protocol::empty_is_absent;
 use orama_protocol::errors::ErrorCode;
 use serde::Deserialize;
 
-use super::{Node, known_service, refuse, refuse_name};
+use super::{NodeContext, known_service, refuse, refuse_name};
 
 #[derive(Deserialize)]
 pub struct Query {
@@ -15,7 +15,7 @@ pub struct Query {
     service: Option<String>,
 }
 
-pub async fn refusals(node: web::Data<Node>, query: web::Query<Query>) -> HttpResponse {
+pub async fn refusals(node: web::Data<NodeContext>, query: web::Query<Query>) -> HttpResponse {
     let service = match query.into_inner().service {
         None => None,
         Some(all) if all == "all" => None,

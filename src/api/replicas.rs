@@ -4,13 +4,13 @@
 use actix_web::{HttpResponse, web};
 use orama_protocol::errors::ErrorCode;
 
-use super::{Node, done, refuse};
+use super::{NodeContext, done, refuse};
 
-pub async fn survey(node: web::Data<Node>) -> HttpResponse {
+pub async fn survey(node: web::Data<NodeContext>) -> HttpResponse {
     HttpResponse::Ok().json(node.common.replicas().await)
 }
 
-pub async fn compare(node: web::Data<Node>) -> HttpResponse {
+pub async fn compare(node: web::Data<NodeContext>) -> HttpResponse {
     match node.common.compare().await {
         Ok(()) => done("comparing"),
         Err(why) => refuse(ErrorCode::Unavailable, why),

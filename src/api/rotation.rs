@@ -8,14 +8,14 @@ use orama_protocol::errors::ErrorCode;
 use orama_protocol::rotation::{Commit, Grant};
 use serde::{Deserialize, Serialize};
 
-use super::{Node, code_of_status, ok, refuse};
+use super::{NodeContext, code_of_status, ok, refuse};
 
 #[derive(Deserialize)]
 pub struct RequestQuery {
     challenge: String,
 }
 
-pub async fn request(node: web::Data<Node>, query: web::Query<RequestQuery>) -> HttpResponse {
+pub async fn request(node: web::Data<NodeContext>, query: web::Query<RequestQuery>) -> HttpResponse {
     // A `+` of base64 that was not escaped arrives as a space.
     let Ok(reader) = query.challenge.replace(' ', "+").parse() else {
         return refuse(ErrorCode::BadRequest, "challenge must be a WireGuard public key in base64");
@@ -23,11 +23,11 @@ pub async fn request(node: web::Data<Node>, query: web::Query<RequestQuery>) -> 
     answer(secrets::request(&node.registry.facts, reader).await)
 }
 
-pub async fn accept(node: web::Data<Node>, grant: web::Json<Grant>) -> HttpResponse {
+pub async fn accept(node: web::Data<NodeContext>, grant: web::Json<Grant>) -> HttpResponse {
     answer(secrets::accept(&node.registry.facts, grant.into_inner()).await.map(|()| ok("accepted")))
 }
 
-pub async fn commit(node: web::Data<Node>, commit: web::Json<Commit>) -> HttpResponse {
+pub async fn commit(node: web::Data<NodeContext>, commit: web::Json<Commit>) -> HttpResponse {
     answer(secrets::commit(&node.registry.facts, commit.epoch).await.map(|()| ok("switched")))
 }
 

@@ -11,9 +11,9 @@ use orama_protocol::finalize::{FinalizeCommand, NodeRelease};
 use orama_protocol::statement::OwnerStatement;
 use serde::Deserialize;
 
-use super::{Node, code_of_status, done, refuse};
+use super::{NodeContext, code_of_status, done, refuse};
 
-pub async fn accept(node: web::Data<Node>, statement: web::Json<OwnerStatement>) -> HttpResponse {
+pub async fn accept(node: web::Data<NodeContext>, statement: web::Json<OwnerStatement>) -> HttpResponse {
     match node.registry.facts.statements().accept(statement.into_inner()).await {
         Ok(Taken::New) => done("accepted"),
         Ok(Taken::Known) => done("known"),
@@ -32,7 +32,11 @@ pub struct ListQuery {
     full: bool,
 }
 
-pub async fn list(request: HttpRequest, node: web::Data<Node>, query: web::Query<ListQuery>) -> HttpResponse {
+pub async fn list(
+    request: HttpRequest,
+    node: web::Data<NodeContext>,
+    query: web::Query<ListQuery>,
+) -> HttpResponse {
     let facts = &node.registry.facts;
     let mut report = match facts.statements().report(query.full).await {
         Ok(report) => report,
@@ -54,7 +58,7 @@ pub async fn list(request: HttpRequest, node: web::Data<Node>, query: web::Query
     HttpResponse::Ok().json(report)
 }
 
-pub async fn finalize(node: web::Data<Node>, command: web::Json<FinalizeCommand>) -> HttpResponse {
+pub async fn finalize(node: web::Data<NodeContext>, command: web::Json<FinalizeCommand>) -> HttpResponse {
     match node.registry.facts.statements().finalize(command.into_inner()).await {
         Ok(Ok(())) => done("done"),
         Ok(Err(error)) => refuse(code_of_status(error.status()), describe(&error)),

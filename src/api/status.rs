@@ -13,7 +13,7 @@ use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::UpdateStatus;
 
 use super::list::LastList;
-use super::{Node, unavailable};
+use super::{NodeContext, unavailable};
 use crate::console::uptime_seconds;
 use crate::diagnosis::Sources;
 use crate::facts;
@@ -37,7 +37,7 @@ impl Last {
 
 pub async fn status(
     request: HttpRequest,
-    node: web::Data<Node>,
+    node: web::Data<NodeContext>,
     last: web::Data<Last>,
     list: web::Data<LastList>,
 ) -> HttpResponse {
@@ -63,7 +63,7 @@ pub async fn status(
     HttpResponse::Ok().json(reply)
 }
 
-pub async fn health(node: web::Data<Node>) -> HttpResponse {
+pub async fn health(node: web::Data<NodeContext>) -> HttpResponse {
     match node.registry.boot.ask(GetStatus).await {
         Ok(state) => {
             let services: BTreeMap<String, bool> =
@@ -74,7 +74,7 @@ pub async fn health(node: web::Data<Node>) -> HttpResponse {
     }
 }
 
-fn to_wire(node: &Node, state: NodeStatus, update: Option<UpdateStatus>) -> StatusWithTrials {
+fn to_wire(node: &NodeContext, state: NodeStatus, update: Option<UpdateStatus>) -> StatusWithTrials {
     let known = &node.registry.facts;
     let ((custody, peers_revision), named_alarms, trials) =
         (known.custody().unzip(), known.alarms(), known.trials());

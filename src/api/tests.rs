@@ -22,9 +22,9 @@ fn rows() -> impl Iterator<Item = &'static routes::Route> {
     routes::ALL.iter().filter(|route| route.port == Port::Agent)
 }
 
-pub(crate) fn node() -> Node {
+pub(crate) fn node() -> NodeContext {
     let (registry, log, common) = Default::default();
-    Node {
+    NodeContext {
         registry,
         log,
         version: "1.0.0".into(),
@@ -42,7 +42,7 @@ pub(crate) fn node() -> Node {
 }
 
 async fn call(
-    node: &Node,
+    node: &NodeContext,
     method: &str,
     path: &str,
     token: Option<&str>,
@@ -83,14 +83,14 @@ async fn nothing_is_answered_without_a_token() {
     }
 }
 
-fn node_with_token(scope: Scope) -> Node {
+fn node_with_token(scope: Scope) -> NodeContext {
     let node = node();
     let digest = Sha256::digest(TOKEN).into();
     node.registry.facts.set_api_token(ApiToken { digest, scope });
     node
 }
 
-async fn check(node: &Node, method: &str, path: &str, body: &str, expect: u16, says: &str) {
+async fn check(node: &NodeContext, method: &str, path: &str, body: &str, expect: u16, says: &str) {
     let (status, answer) = call(node, method, path, Some(TOKEN), body).await;
     assert_eq!(status.as_u16(), expect, "{method} {path} {body}: {answer}");
     assert!(answer.to_string().contains(says), "{method} {path} {body}: {answer} does not say {says:?}");
@@ -339,7 +339,7 @@ async fn a_locked_node_takes_endpoints_and_nothing_else_of_its_peers() {
 #[actix_web::test]
 async fn the_owner_alone_powers_off_and_forces_a_release_and_for_one_boot() {
     let [owner, other] = [1, 2].map(|byte| orama_wallet::SecretKey::from_bytes(&[byte; 32]).unwrap());
-    let node = Node { owner: Some(owner.public_key().address()), ..node_with_token(Scope::Full) };
+    let node = NodeContext { owner: Some(owner.public_key().address()), ..node_with_token(Scope::Full) };
     for (path, fields, deed) in [
         ("/v1/agent/command", r#""action":"poweroff""#, Deed::PowerOff),
         ("/v1/agent/update", r#""order":"check","version":"2""#, Deed::Install("2")),

@@ -7,12 +7,12 @@ use orama_protocol::errors::ErrorCode;
 use orama_protocol::update::{UpdateOrder, UpdateRequest};
 use orama_wallet::statement::Deed;
 
-use super::{Node, done, refuse, unavailable};
+use super::{NodeContext, done, refuse, unavailable};
 
 /// Longest version that is looked for, characters.
 const VERSION_LIMIT: usize = 64;
 
-pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> HttpResponse {
+pub async fn update(node: web::Data<NodeContext>, body: web::Json<UpdateRequest>) -> HttpResponse {
     let UpdateRequest { order, version, signature } = body.into_inner();
     let plain =
         |text: &String| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".~^-+".contains(&byte));
@@ -41,7 +41,7 @@ pub async fn update(node: web::Data<Node>, body: web::Json<UpdateRequest>) -> Ht
 }
 
 /// Answers with the version that boots next. The owner's statement authorizes it.
-pub async fn rollback(node: web::Data<Node>) -> HttpResponse {
+pub async fn rollback(node: web::Data<NodeContext>) -> HttpResponse {
     match node.registry.update.ask(RollBack).await {
         Ok(Ok(version)) => done(&version),
         Ok(Err(error)) => {

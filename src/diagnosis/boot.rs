@@ -4,10 +4,10 @@
 use orama_protocol::diagnosis::Check;
 
 use super::doctor::Subject;
-use crate::api::Node;
+use crate::api::NodeContext;
 use crate::console::uptime_seconds;
 
-pub(super) fn check(node: &Node) -> Vec<Check> {
+pub(super) fn check(node: &NodeContext) -> Vec<Check> {
     let (uptime, now) = (uptime_seconds() - node.booted_seconds, orama_runtime::now());
     let since_kernel = |(name, at)| (name, (uptime - now.duration_since(at).as_secs_f64()).max(0.0));
     rows(node.registry.facts.boot_timeline().into_iter().map(since_kernel))

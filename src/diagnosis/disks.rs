@@ -13,7 +13,7 @@ use nix::sys::statvfs::statvfs;
 use orama_protocol::diagnosis::DiskUse;
 
 use super::Sources;
-use crate::api::Node;
+use crate::api::NodeContext;
 use crate::platform::Visibility;
 
 /// The time limit for walking all folders together.
@@ -24,7 +24,7 @@ const DEPTH_MAX: usize = 32;
 const DATA: &str = "data";
 const FOLDER: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_NOFOLLOW).union(OFlag::O_CLOEXEC);
 
-pub fn measure(sources: &Sources, node: &Node, notes: &mut Vec<String>) -> io::Result<Vec<DiskUse>> {
+pub fn measure(sources: &Sources, node: &NodeContext, notes: &mut Vec<String>) -> io::Result<Vec<DiskUse>> {
     let (root, mut found) = (&node.volume_root, Vec::new());
     let is_open = || node.registry.facts.node().volume_ready;
     if sources.visibility != Visibility::Guest {

@@ -22,7 +22,7 @@ use orama_protocol::logs::plain;
 
 use super::dns::{self, LookupError};
 use super::{Sources, echo};
-use crate::api::Node;
+use crate::api::NodeContext;
 use crate::platform::Visibility;
 use crate::wiring::ARCH;
 
@@ -57,7 +57,7 @@ impl Subject<'_> {
     }
 }
 
-pub async fn check(sources: &Sources, node: &Node) -> Vec<Check> {
+pub async fn check(sources: &Sources, node: &NodeContext) -> Vec<Check> {
     if sources.visibility == Visibility::Guest {
         let skipped =
             |name| Subject(name, "").skipped("a development node uses the host's network and clock");
@@ -173,7 +173,7 @@ async fn update_server(url: Option<&str>) -> Check {
     }
 }
 
-async fn peers(node: &Node) -> Vec<Check> {
+async fn peers(node: &NodeContext) -> Vec<Check> {
     let unreadable = |why: String| {
         vec![Subject("handshake", "").is(
             Failed,
@@ -199,7 +199,7 @@ async fn peers(node: &Node) -> Vec<Check> {
     }
 }
 
-async fn wireguard(node: &Node) -> Result<WireguardStatus, String> {
+async fn wireguard(node: &NodeContext) -> Result<WireguardStatus, String> {
     match tokio::time::timeout(WIREGUARD_LIMIT, node.registry.wg.ask(GetWireguard)).await {
         Ok(Ok(status)) => status.map_err(|error| describe(&error)),
         Ok(Err(error)) => Err(describe(&error)),

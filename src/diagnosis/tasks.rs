@@ -8,7 +8,7 @@ use orama_runtime::{State, TASKS_PATH, TaskStatus};
 
 use super::Sources;
 use super::doctor::Subject;
-use crate::api::Node;
+use crate::api::NodeContext;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// A gateway has about 15 tasks. The limits are there because a service is not trusted.
@@ -16,7 +16,10 @@ const TASKS_MAX: usize = 64;
 const ANSWER_LIMIT_BYTES: usize = 64 << 10;
 
 /// Returns each program with its tasks, or with the reason why they could not be listed.
-pub async fn gather(sources: &Sources, node: &Node) -> Vec<(&'static str, Result<Vec<TaskStatus>, String>)> {
+pub async fn gather(
+    sources: &Sources,
+    node: &NodeContext,
+) -> Vec<(&'static str, Result<Vec<TaskStatus>, String>)> {
     let facts = &node.registry.facts;
     let mut all =
         vec![("agent", Ok([node.registry.restarts.tasks().report(), facts.tasks().report()].concat()))];
@@ -40,7 +43,7 @@ async fn ask(address: &str) -> Result<Vec<TaskStatus>, String> {
     Ok(tasks)
 }
 
-pub async fn check(sources: &Sources, node: &Node) -> Vec<Check> {
+pub async fn check(sources: &Sources, node: &NodeContext) -> Vec<Check> {
     let of_program = |(program, tasks): (&str, Result<Vec<TaskStatus>, String>)| match tasks {
         Ok(tasks) => tasks.iter().map(|task| judge(program, task)).collect(),
         Err(why) => vec![Subject("task", program).skipped(&format!("cannot list its tasks: {why}"))],

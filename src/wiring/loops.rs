@@ -17,7 +17,7 @@ use orama_actors::supervise::INTENSITY;
 use orama_runtime::{Policy, Task};
 
 use super::ActorParts;
-use crate::api::Node;
+use crate::api::NodeContext;
 use crate::diagnosis::Sources;
 
 const ALARM: &str = "tasks";
@@ -73,7 +73,7 @@ pub fn sync_logs(actors: &ActorParts, logs: Logs) {
     });
 }
 
-pub fn start_api(actors: &ActorParts, node: Node, sources: Sources) {
+pub fn start_api(actors: &ActorParts, node: NodeContext, sources: Sources) {
     let policy = Policy { intensity: INTENSITY, gives_up: true, ..Policy::FOREVER };
     let (task, reboot) = (actors.registry.facts.tasks().add(Task::new("api", policy)), actors.escalate());
     orama_runtime::spawn("api", async move {

@@ -4,25 +4,25 @@ use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::logs::{LogPage, LogQuery};
 
 use super::{
-    AGENT_DIAGNOSIS_PATH, AGENT_SEARCH_PATH, Node, Scope, Sources, TOKEN, call, check, node_with_token,
+    AGENT_DIAGNOSIS_PATH, AGENT_SEARCH_PATH, NodeContext, Scope, Sources, TOKEN, call, check, node_with_token,
 };
 
-fn node_in(folder: &tempfile::TempDir) -> Node {
-    Node { volume_root: folder.path().into(), ..node_with_token(Scope::ReadOnly) }
+fn node_in(folder: &tempfile::TempDir) -> NodeContext {
+    NodeContext { volume_root: folder.path().into(), ..node_with_token(Scope::ReadOnly) }
 }
 
-fn write(node: &Node, text: &str) {
+fn write(node: &NodeContext, text: &str) {
     let logs = Sources::with_rqlite(&node.volume_root).logs;
     logs.write("rqlite", &logs.open("rqlite").unwrap(), text.as_bytes()).unwrap();
 }
 
-async fn get(node: &Node, path: &str) -> serde_json::Value {
+async fn get(node: &NodeContext, path: &str) -> serde_json::Value {
     let (status, body) = call(node, "GET", path, Some(TOKEN), "").await;
     assert!(status == 200 && body.to_string().len() < BODY_LIMIT_BYTES, "{path}: {status}");
     body
 }
 
-async fn search(node: &Node, query: &LogQuery) -> LogPage {
+async fn search(node: &NodeContext, query: &LogQuery) -> LogPage {
     serde_json::from_value(get(node, &format!("{AGENT_SEARCH_PATH}?{}", query.encode())).await).unwrap()
 }
 
