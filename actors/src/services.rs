@@ -14,7 +14,7 @@ use orama_protocol::agent::{LOG_LINES_MAX, ServiceState, ServiceStatus};
 
 use crate::facts::{Facts, GATEWAY, REGISTRY};
 use crate::lifecycle::BootEvent;
-use crate::lifecycle::machine::Event;
+use crate::lifecycle::machine::{Event, Phase};
 use crate::ports::Console;
 use crate::service::launch::LaunchThread;
 use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan, log};
@@ -332,10 +332,10 @@ impl Actor for ServicesActor {
         let mut facts = self.to.facts.watch();
         let listed = async move { facts.wait_for(|node| node.listed).await.is_ok() };
         context.spawn(listed.into_actor(self).map(|_, actor, context| actor.advance(context)));
-        // If this actor was restarted after a panic, it may have been halfway through a start, so resume
-        // that.
+        // If a panic restarted this actor halfway through a start, it resumes that. Once the start is over,
+        // a service that is down may have been stopped on purpose, and is left alone.
         let node = self.to.facts.node();
-        if node.volume_ready && node.phase.may_run_services() {
+        if node.volume_ready && node.phase == Phase::StartingServices {
             self.starting = Some(Starting::default());
             self.advance(context);
         } else if node.phase.serves_early() {

@@ -379,6 +379,19 @@ async fn a_service_survives_the_panic_of_its_actor() {
 }
 
 #[actix::test]
+async fn stopped_services_stay_stopped_when_the_services_actor_restarts() {
+    let house = house(vec![plan("olric", &[])], &[("olric", &["/bin/sleep", "60"])]);
+    house.running("olric").await;
+    house.registry.facts.set_phase(BootPhase::Running, "");
+    house.stop_all().await;
+    crate::trials::tests::panic_once(&house.registry.services).await;
+    // The reload is queued behind any start that the restarted actor has sent, and reports the state.
+    let reload = house.registry.services.ask(crate::services::ReloadService { name: "olric".into() });
+    assert!(matches!(reload.await.unwrap(), Err(OrderError::NotReloaded { .. })));
+    assert_eq!(house.registry.facts.services()["olric"].state, ServiceState::Stopped);
+}
+
+#[actix::test]
 async fn a_service_that_ignores_its_signal_is_killed_with_all_it_started() {
     let mut deaf = plan("gateway", &[]);
     deaf.stop_signal = Signal::SIGCONT as i32;

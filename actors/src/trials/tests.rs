@@ -53,6 +53,14 @@ impl<P: Peers + 'static> Handler<Panic> for TrialsActor<P> {
     }
 }
 
+impl Handler<Panic> for crate::services::ServicesActor {
+    type Result = ();
+
+    fn handle(&mut self, Panic(panics): Panic, _: &mut Self::Context) {
+        assert!(!panics, "the test asks for a panic");
+    }
+}
+
 /// Makes the actor panic, and returns once the restarted actor replies.
 pub(crate) async fn panic_once<A: Actor<Context = Context<A>> + Handler<Panic>>(link: &Link<A>) {
     link.ask(Panic(true)).await.unwrap_err();
