@@ -19,6 +19,7 @@ use tokio::sync::{Mutex, Notify, watch};
 
 use crate::describe;
 use crate::facts::{CustodyFact, Facts};
+use crate::lifecycle::machine::Phase;
 use crate::ports::Console;
 use crate::shares::{GuardianClient, spare};
 use crate::supervise::Link;
@@ -68,6 +69,8 @@ crate::facts::claim_publisher!(Custody);
 
 /// The pause before retrying after the header could not be read.
 const READ_AGAIN: Duration = Duration::from_secs(5);
+/// The longest time for which the reshare after a boot waits for the services to be spawned.
+const SERVICES_FIRST_LIMIT: Duration = Duration::from_secs(5);
 /// A sweep of obsolete shares waits for a quiet period, which never comes in a boot loop or while reshares
 /// keep failing. So each reshare whose generation is a multiple of this also deletes the obsolete shares at
 /// its guardians.
@@ -319,7 +322,9 @@ impl CustodyActor {
                     });
                     actor.opened.notify_waiters();
                     actor.await_volume(false, context);
-                    actor.look(context);
+                    let spawned =
+                        services_spawned(actor.links.facts.clone(), SERVICES_FIRST_LIMIT).into_actor(actor);
+                    context.spawn(spawned.map(|(), actor, context| actor.look(context)));
                     actor.feed(Event::Clock, context);
                     actor.send_heartbeat(context);
                     return;
@@ -561,6 +566,15 @@ impl CustodyActor {
     }
 }
 
+/// Waits until the boot has spawned the services. A reshare that began earlier would compete with them for
+/// the processor and the disk. A node that has just enrolled has no reshare due, and does not wait.
+async fn services_spawned(facts: Facts, limit: Duration) {
+    let is_booting =
+        |phase| !facts.enrolled_now() && matches!(phase, Phase::Mounting | Phase::StartingServices);
+    let mut node = facts.watch();
+    let _late = tokio::time::timeout(limit, node.wait_for(|node| !is_booting(node.phase))).await;
+}
+
 impl Actor for CustodyActor {
     type Context = Context<Self>;
 
@@ -575,5 +589,24 @@ impl Actor for CustodyActor {
         });
         context.run_interval(self.settings.show_every, |actor, context| actor.send_heartbeat(context));
         context.run_interval(self.settings.verify_every, |_, context| context.notify(VerifyShares));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reshare_lets_the_services_start_first_but_does_not_depend_on_them() {
+        let facts = Facts::default();
+        facts.set_phase(Phase::StartingServices, "");
+        services_spawned(facts.clone(), Duration::ZERO).await;
+
+        let mut spawned = Box::pin(services_spawned(facts.clone(), Duration::from_secs(3600)));
+        assert!((&mut spawned).now_or_never().is_none());
+        facts.set_phase(Phase::Running, "");
+        assert!(spawned.now_or_never().is_some());
     }
 }
