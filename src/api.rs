@@ -74,7 +74,8 @@ use crate::firewall::Firewall;
 use auth::{Gate, Rejection};
 pub use compat::{Node, serve};
 
-/// Largest request body, bytes. The largest real one is a command of under 100 bytes.
+/// The default size limit of a JSON request body, in bytes. Peer lists, statements and file pieces have
+/// their own limits.
 const BODY_LIMIT_BYTES: usize = 64 * 1024;
 /// The limit on open connections. It allows a few requests each from two gateways, with room for bursts.
 const CONNECTIONS: usize = 64;

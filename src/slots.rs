@@ -206,7 +206,8 @@ impl StandbySlot for Writing {
         let service = |file: &String| {
             let stem = file.strip_suffix(".toml")?;
             let text = read_root_file(&read, &format!("{PROFILES}/{file}")).unwrap_or_default();
-            // An invalid profile is refused under its file's name, which fails the trial.
+            // If the profile's name cannot be read, use the file's stem. The new release will report the
+            // invalid profile under that name when it boots, and will then fail its trial.
             Some(orama_policy::declared_name(&String::from_utf8_lossy(&text)).unwrap_or_else(|| stem.into()))
         };
         Some(list_root_folder(&read, PROFILES).ok()?.iter().filter_map(service).collect())

@@ -41,8 +41,9 @@ pub async fn cluster_secret(request: HttpRequest, node: web::Data<NodeContext>) 
     reply(node.registry.custody.ask(GetClusterSecret).await, |secret| secret, |_| ErrorCode::Unavailable)
 }
 
-/// This route also works while the volume is locked, when a peer list would be refused. Nodes whose addresses
-/// changed during a power outage need it to find each other. The token's digest in the header suffices,
+/// Updates the WireGuard endpoints of known peers. Unlike a peer list, this request is accepted while the
+/// volume is locked, so that nodes whose addresses changed during a power outage can find each other.
+/// A locked node can check the API token only against the digest in its LUKS2 header. That is enough here,
 /// because WireGuard corrects a false endpoint at the peer's next packet.
 pub async fn endpoints(node: web::Data<NodeContext>, asked: web::Json<Endpoints>) -> HttpResponse {
     let asked = asked.into_inner().endpoints;

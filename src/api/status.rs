@@ -1,4 +1,5 @@
-//! `GET /v1/agent/status` and `GET /v1/agent/health`: the boot actor's view, with the machine's own figures.
+//! `GET /v1/agent/status` and `GET /v1/agent/health`: the boot actor's status of the node, together with
+//! the machine's uptime and its use of disk and memory.
 
 use std::collections::BTreeMap;
 use std::path::Path;

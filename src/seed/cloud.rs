@@ -192,10 +192,10 @@ fn list(value: &Value) -> &[Value] {
     }
 }
 
-/// Returns the text of a string or number, or `None` for any of YAML's spellings of null.
+/// Returns the text of a string or an unsigned integer, or `None` for any of YAML's spellings of null.
 fn text(value: &Value) -> Option<String> {
     let text = value.as_str().map(str::to_owned).or_else(|| value.as_u64().map(|number| number.to_string()));
-    text.filter(|text| !matches!(text.as_str(), "" | "~" | "null"))
+    text.filter(|text| !matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL"))
 }
 
 /// Parses an IPv4 address, or returns `None` for IPv6. The prefix is a length or a netmask, and comes after a

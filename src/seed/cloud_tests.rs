@@ -76,6 +76,8 @@ fn other_networks_and_mistakes() {
         (ethernets(&format!("ens3: {{{fixed}}}")), "203.0.113.7/32 via 172.31.1.1 on - "),
         (ethernets(&format!("eth0: {{}}, eth1: {{{fixed}}}")), "on eth1"),
         (ethernets("eth0: {addresses: [203.0.113.7/24]}"), "203.0.113.7/24 via -"),
+        (ethernets("eth0: {addresses: [203.0.113.7/24], gateway4: Null}"), "203.0.113.7/24 via -"),
+        (ethernets("eth0: {addresses: [203.0.113.7/24], gateway4: NULL}"), "203.0.113.7/24 via -"),
         (ethernets("eth0: {dhcp4: True}, eth1: {addresses: [192.168.0.2/24]}"), "dhcp"),
         (routed.into(), "203.0.113.7/24 via 203.0.113.1"),
         ("network: {config: disabled}".into(), "dhcp"),

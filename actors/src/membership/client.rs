@@ -1,5 +1,6 @@
-//! Sends the machine's requests to the replicas of one service, directly and with the service's password.
-//! It needs no gateway, and works across epochs. A node that must not see the password is never asked.
+//! Sends the state machine's requests to the replicas of one service, directly and with the service's
+//! password. It needs no gateway, and works across epochs. A node that must not see the password is never
+//! asked.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

@@ -124,6 +124,7 @@ impl Seat {
     /// once more, and then bootstraps.
     pub fn begin(&self) -> Result<(), VaultError> {
         std::fs::remove_file(&self.joining)
+            .and_then(|()| std::fs::File::open(self.joining.with_file_name(""))?.sync_all())
             .map_err(|source| VaultError::Write { path: self.joining.display().to_string(), source })
     }
 
