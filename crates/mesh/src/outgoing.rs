@@ -9,20 +9,30 @@ use nix::net::if_::InterfaceFlags;
 /// The interface with `own`, this machine's mesh address, to which a socket must be bound before it connects to `host`. None
 /// for an address of this machine itself, to which no interface leads.
 pub fn interface_to(own: Ipv4Addr, host: Ipv4Addr) -> io::Result<Option<String>> {
-    let is_host = |(address, _): &(Ipv4Addr, InterfaceAddress)| *address == host;
-    if host.is_loopback() || addresses()?.any(|found| is_host(&found)) {
+    if host.is_loopback() {
         return Ok(None);
     }
-    interface_with(own)?.map(Some).ok_or_else(|| away(own))
+    let all = Vec::from_iter(addresses()?);
+    if all.iter().any(|(address, _)| *address == host) {
+        return Ok(None);
+    }
+    wireguard_among(all.into_iter(), own).map(Some).ok_or_else(|| away(own))
 }
 
 /// The WireGuard interface with this address, if there is one. A network card may have the same address in a network of somebody
 /// else: only an interface with one other end can be WireGuard's.
 pub fn interface_with(own: Ipv4Addr) -> io::Result<Option<String>> {
+    Ok(wireguard_among(addresses()?, own))
+}
+
+fn wireguard_among(
+    mut all: impl Iterator<Item = (Ipv4Addr, InterfaceAddress)>,
+    own: Ipv4Addr,
+) -> Option<String> {
     let is_ours = |(address, interface): &(Ipv4Addr, InterfaceAddress)| {
         *address == own && interface.flags.contains(InterfaceFlags::IFF_POINTOPOINT)
     };
-    Ok(addresses()?.find(is_ours).map(|(_, interface)| interface.interface_name))
+    all.find(is_ours).map(|(_, interface)| interface.interface_name)
 }
 
 fn addresses() -> io::Result<impl Iterator<Item = (Ipv4Addr, InterfaceAddress)>> {
