@@ -1,6 +1,6 @@
 //! Time servers that sent a kiss-o'-death (RFC 5905, section 7.4), and when they may be asked again.
 //! A kiss is not authenticated, so even `DENY` pauses a server for a day only: a forged packet must not stop
-//! synchronization for good.
+//! synchronization permanently.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -105,7 +105,7 @@ async fn false_voters_start_no_recovery_and_a_false_leader_prevents_none() {
     insert(&cluster, 1, 0..3).await;
     rows(&cluster, 1, 3).await;
     [2, 3].into_iter().for_each(|node| cluster.cut(node));
-    // With these false voters, removing node 3 would end quorum for good. In truth node 2 can return.
+    // With these false voters, removing node 3 would end quorum permanently. In truth node 2 can return.
     let liar = Liar::at(&cluster, 4, report(None, None, &[cluster.id(3), cluster.id(4)])).await;
     let one = Agent::start(&cluster, 1, 4);
     one.hears(4, &[3]);

@@ -200,7 +200,7 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     }
     write(&cluster, 1, "INSERT INTO met VALUES (2)").await;
 
-    // Node 1 is gone for good. The others remove it from the voters and keep accepting writes.
+    // Node 1 is permanently gone. The others remove it from the voters and keep accepting writes.
     cluster.cut(1);
     let [two, three] = [2, 3].map(|node| agent(&cluster, node, Duration::from_secs(3)));
     let gone = |nodes: &[u8]| nodes.iter().map(|node| (cluster.id(*node), Departure::Gone)).collect();
@@ -296,7 +296,7 @@ async fn five_decide_and_a_copy_takes_the_place_of_who_leaves() {
     write(&cluster, 7, "CREATE TABLE met (number INTEGER PRIMARY KEY)").await;
     rows(&cluster, 6, 0).await;
 
-    // Voter 2 is gone for good and the first non-voter, node 6, is off. Node 7 is promoted, and only node 7.
+    // Voter 2 is permanently gone and the first non-voter, node 6, is off. Node 7 is promoted, and only node 7.
     cluster.cut(2);
     cluster.cut(6);
     tell(&[2]);

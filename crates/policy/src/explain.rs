@@ -94,7 +94,10 @@ fn shell_word(text: &str) -> String {
 
 fn life(spec: &Spec) -> Vec<String> {
     let mut lines = Vec::new();
-    if !spec.after.is_empty() {
+    if spec.name == "gateway" && spec.after == ["registry"] {
+        // The agent makes this exception, so that a node without a quorum still answers its operators.
+        lines.push("starts when registry runs, whether or not it is ready".into());
+    } else if !spec.after.is_empty() {
         lines.push(format!("starts when {} ready", listed_are(&spec.after)));
     }
     for file in &spec.files {

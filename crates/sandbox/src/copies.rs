@@ -51,9 +51,14 @@ impl DataCopies {
     /// Fails unless this copy exists. Only a name that has passed here becomes part of a path.
     fn find(&self, copy: &str) -> io::Result<()> {
         let copies = self.list()?;
-        let missing =
-            || io::Error::new(ErrorKind::NotFound, format!("it has no copy {copy:?}, only {copies:?}"));
-        if copies.contains(copy) { Ok(()) } else { Err(missing()) }
+        if copies.contains(copy) {
+            return Ok(());
+        }
+        let others = match Vec::from_iter(copies).join(", ") {
+            names if names.is_empty() => "nor any other".to_owned(),
+            names => format!("only {names}"),
+        };
+        Err(io::Error::new(ErrorKind::NotFound, format!("it has no copy {copy:?}, {others}")))
     }
 
     /// Checks all that [`Self::switch`] needs. Returns the folder, or `None` if the command was carried out before

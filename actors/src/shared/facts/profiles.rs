@@ -1,5 +1,5 @@
 //! Each service's current profile, and the nodes on which it runs. The settings actor writes these. The
-//! trials actor writes whose turn it is. Two facts are [`Layered`]: a trial overrides a service's profile,
+//! trials actor writes which trial runs. Two facts are [`Layered`]: a trial overrides a service's profile,
 //! and a new list of peers overrides the workers, each until the settings actor publishes that fact again.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -208,6 +208,7 @@ impl Review {
                 .warning(&format!("the revision of {name} is for another release; it is ignored on {named}"));
         }
         self.lines.push(format!("{name} on {named}:"));
+        let heading_end = self.lines.len();
         if runs[0] != runs[1] {
             self.lines.push(if runs[1] { "  starts" } else { "  stops" }.into());
         }
@@ -216,6 +217,9 @@ impl Review {
         self.lines.extend(text_diff(release, [before, after]));
         if before == after && runs[0] == runs[1] {
             self.lines.push("  restarts if it uses a credential that changes".into());
+        }
+        if self.lines.len() == heading_end {
+            self.lines.push("  its profile and its placement stay the same".into());
         }
         let is_only_placed = *before == Service { run: before.run, ..after.clone() };
         if !is_only_placed && let Err(why) = wanted.check_signatures(release, &after.signatures) {

@@ -1,10 +1,11 @@
 //! `orama release verify`: runs a node's checks offline, and applies every delta.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use clap::Args;
 use orama_release::Manifest;
-use orama_release::make::Folder;
+use orama_release::make::{Folder, FolderError};
 use serde_json::json;
 
 use super::contents::{CheckArgs, Settings};
@@ -58,7 +59,12 @@ pub fn execute(args: &VerifyArgs, output: &Output) -> Result<(), Failure> {
     let folder = args.folder.open()?;
     let release = match args.unsigned {
         true => unsigned(&args.folder, None)?,
-        false => folder.judge(&args.trust.trust()?).map_err(|error| failed(&error))?,
+        false => folder.judge(&args.trust.trust()?).map_err(|error| match &error {
+            FolderError::Read { source, .. } if source.kind() == ErrorKind::NotFound => {
+                failed(&error).next("check the folder; a release that is not signed yet needs --unsigned")
+            }
+            _ => failed(&error),
+        })?,
     };
     let manifest = &release.manifest;
     contents(&folder, manifest, &args.checks, output)?;
