@@ -38,8 +38,9 @@ const DATA_PARTITION: u32 = 4;
 const TPM: &str = "/dev/tpmrm0";
 /// The random id that the kernel generates for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-/// The time from spawning the services until they have usually started, and the key has been reshared.
-const BOOT_SETTLES_WITHIN: Duration = Duration::from_secs(30);
+/// The time from spawning the services until they are usually ready, the key has been reshared, and the
+/// gateway has sent its first requests. Code that still runs after the release is mapped again.
+const BOOT_SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
 pub struct Hardware {
     pub image: Image,

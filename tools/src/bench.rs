@@ -224,10 +224,10 @@ fn enroll(scenario: &mut Scenario) -> Result<Enrolled, BenchError> {
     Ok(node)
 }
 
-/// The agent releases the memory of its boot after 30 s. By the time of this measurement its loops have all run
+/// The agent releases the memory of its boot after 60 s. By the time of this measurement its loops have all run
 /// again, and it has answered a request for its status.
 fn rss(scenario: &Scenario, node: &Enrolled) -> Result<String, BenchError> {
-    std::thread::sleep(Duration::from_secs(90));
+    std::thread::sleep(Duration::from_secs(120));
     scenario.operator.status(&node.node_id)?;
     let bytes = scenario.operator.status(&node.node_id)?.agent.rss_bytes;
     Ok(limit(bytes, 12 << 20))
