@@ -123,6 +123,8 @@ pub struct CustodyActor {
     opened: Arc<Notify>,
     /// How many rounds of asking peers for the endpoints of unreachable peers have run.
     address_rounds: usize,
+    /// While this is set, the state machine learns of no reachable guardian, and so begins no reshare.
+    awaits_services: bool,
 }
 
 /// The state that exists while the volume is unlocked and the header's MAC has been verified.
@@ -231,6 +233,7 @@ impl CustodyActor {
             open: None,
             opened: Arc::default(),
             address_rounds: 0,
+            awaits_services: false,
         }
     }
 
@@ -322,9 +325,7 @@ impl CustodyActor {
                     });
                     actor.opened.notify_waiters();
                     actor.await_volume(false, context);
-                    let spawned =
-                        services_spawned(actor.links.facts.clone(), SERVICES_FIRST_LIMIT).into_actor(actor);
-                    context.spawn(spawned.map(|(), actor, context| actor.look(context)));
+                    actor.look_after_services(context);
                     actor.feed(Event::Clock, context);
                     actor.send_heartbeat(context);
                     return;
@@ -346,8 +347,20 @@ impl CustodyActor {
         self.links.facts.publish_custody(PUBLISHER, None);
     }
 
+    fn look_after_services(&mut self, context: &mut Context<Self>) {
+        self.awaits_services = true;
+        let spawned = services_spawned(self.links.facts.clone(), SERVICES_FIRST_LIMIT);
+        context.spawn(spawned.into_actor(self).map(|(), actor, context| {
+            actor.awaits_services = false;
+            actor.look(context);
+        }));
+    }
+
     /// Asks WireGuard which guardians are reachable, and passes that to the state machine.
     fn look(&self, context: &mut Context<Self>) {
+        if self.awaits_services {
+            return;
+        }
         let wg = self.links.wg.clone();
         let read = async move { wg.ask(GetWireguard).await };
         context.spawn(read.into_actor(self).map(|status, actor, context| {

@@ -44,10 +44,11 @@ pub fn report(custody: &CustodyStatus, seen: Option<i64>, hosts: &Hosts) -> Cust
         warnings.push(format!("guardians leaving: {leaving}"));
     }
     if custody.state == CustodyState::Waiting {
-        warnings.push(
-            "a copy of its disk from before the last boot can still be unlocked: the reshare is waiting for guardians"
-                .to_owned(),
-        );
+        let why =
+            if reachable < usize::from(custody.n) { "is waiting for guardians" } else { "has not begun yet" };
+        warnings.push(format!(
+            "a copy of its disk from before the last boot can still be unlocked: the reshare {why}"
+        ));
     }
     if let Some(why) = &custody.why {
         warnings.push(format!("the last reshare failed: {why}"));
