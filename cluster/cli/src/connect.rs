@@ -128,6 +128,12 @@ fn forward(gateway: &Gateway, request: &ConnectRequest, mut client: &TcpStream) 
     let (connected, mut receive) = loop {
         match open(gateway, request) {
             Err(error) if error.is_transient() && wait.again_quietly() => {}
+            Err(error @ CallError::Untrusted(..)) => {
+                let why = orama_failure::chain(&error);
+                return Err(format!(
+                    "{why}; after a rotation of the cluster secret, start this command again"
+                ));
+            }
             opened => break opened.map_err(|error| refused(request, error).what().to_owned())?,
         }
     };

@@ -4,6 +4,7 @@ use orama_protocol::age::ReleaseAge;
 pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
 use orama_protocol::gateway::{CustodyReport, FleetReport, Need, NodeReport};
 use orama_protocol::keys::RETURN_STEPS;
+use orama_protocol::peers::VOTERS;
 use orama_protocol::states::{Keeper, NodePhase};
 use orama_protocol::troubles::{self, Kind, Troubles};
 
@@ -151,6 +152,14 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
              such as `orama node enroll --node-ip {ip}{role}`; if the machine has rebooted since, see docs/operate/add-node.md"
         ));
     }
+    let control_plane = || nodes(report).filter(|node| !node.worker);
+    let unreachable = control_plane().filter(|node| !node.reachable).count();
+    if report.degraded.is_some() && 2 * unreachable >= control_plane().count().min(VOTERS) {
+        return Some(format!(
+            "check at their providers that the unreachable nodes are on, {id} at {ip}; if they are permanently lost, run \
+             `orama cluster recover`; see docs/runbooks/quorum-lost.md"
+        ));
+    }
     if let Some(new) = successor(report, node) {
         return Some(format!(
             "{}; otherwise see docs/runbooks/node-unreachable.md",
@@ -206,6 +215,23 @@ pub mod tests {
         assert!(next.contains("enroll --node-ip 192.0.2.0") && !next.contains("--force"), "{next}");
         report.nodes[0].worker = true;
         assert!(step_for_unhealthy(&report).unwrap().contains("192.0.2.0 --worker`"));
+    }
+
+    #[test]
+    fn a_cluster_without_quorum_is_sent_to_the_recovery_and_promises_nothing() {
+        for (all, down, is_lost) in [(3, 1, false), (3, 2, true), (2, 1, true), (6, 2, false), (6, 3, true)] {
+            let mut report = report(all, down, 5);
+            report.degraded = Some("no leader".into());
+            assert_eq!(
+                step_for_unhealthy(&report).unwrap().contains("cluster recover"),
+                is_lost,
+                "{down} of {all}"
+            );
+            assert_eq!(
+                verdict(&report),
+                format!("DEGRADED: no leader; {} of {all} nodes healthy", all - down)
+            );
+        }
     }
 
     #[test]

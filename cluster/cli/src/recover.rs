@@ -290,7 +290,7 @@ fn awaited_by(group: &Group, epoch: &Epoch) -> Option<String> {
         false => format!("copying {} from {}", group.service, epoch.source),
     };
     let stopped = epoch.voters.iter().find(|node_id| group.state(node_id).is_none());
-    let stopped = stopped.map(|node_id| format!("; it is not running on {node_id}")).unwrap_or_default();
+    let stopped = stopped.map(|node_id| format!("; waiting for it to run on {node_id}")).unwrap_or_default();
     let is_done = Quorum::new(group.voters(), is_synced).has_quorum();
     (!is_done).then(|| text::printable(&format!("{step}{stopped}"), 200))
 }

@@ -29,8 +29,11 @@ pub fn verdict(report: &FleetReport) -> String {
         1 => "any one may fail".into(),
         more => format!("any {more} may fail"),
     };
-    let degraded = report.degraded.as_ref().map(|why| format!("DEGRADED: {}; ", one_line(why)));
-    format!("{}{well} of {all} nodes healthy, {may_fail}", degraded.unwrap_or_default())
+    match &report.degraded {
+        // The outage has already begun, so how many more nodes may fail says nothing.
+        Some(why) => format!("DEGRADED: {}; {well} of {all} nodes healthy", one_line(why)),
+        None => format!("{well} of {all} nodes healthy, {may_fail}"),
+    }
 }
 
 /// How many more nodes, whichever they are, can fail without losing quorum or any node's key.

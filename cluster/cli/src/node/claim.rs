@@ -51,7 +51,7 @@ pub fn front_page(
 fn ask(ip: Ipv4Addr, doing: &str) -> Result<String, Failure> {
     let refuse = |why: &str| {
         Failure::new(Exit::Usage, format!("{doing}: {why}")).next(
-            "pass the code on the node's console with --console-code, or flash an image from `orama image customize IMAGE --owner ADDRESS`",
+            "enroll this address alone and pass the code on its console with --console-code, or flash an image from `orama image customize IMAGE --owner ADDRESS`",
         )
     };
     if !io::stdin().is_terminal() {

@@ -95,7 +95,7 @@ fn check(args: &EnrollArgs) -> Result<(), Failure> {
     ];
     match flags.into_iter().find(|(_, is_given)| *is_given && args.node_ip.len() > 1) {
         Some((flag, _)) => Err(Failure::new(Exit::Usage, format!("cannot enroll several nodes with {flag}"))
-            .next("omit that, or give one address")),
+            .next("enroll the nodes one at a time, or omit that")),
         None => Ok(()),
     }
 }

@@ -73,7 +73,7 @@ impl Entry {
             files.insert((file.wg_ip, file.wireguard_public_key.to_string()), file);
         }
         if !files.is_empty() {
-            output.progress(&format!("contacting {} nodes directly", files.len()));
+            output.progress(&format!("contacting the nodes directly, with {} files", files.len()));
         }
         let phase = |file: &NodeFile| {
             let status = NodeAgent::of(file, TunnelMode::Auto).ok()?.status().ok()?;

@@ -91,7 +91,8 @@ impl Database {
             let node = node.with_patience(LONG_PATIENCE);
             node.call("GET", "/readyz?sync&timeout=10m")?.text()?;
             // Refused if one is under way, which serves as well.
-            node.call("POST", "/snapshot").map(drop)
+            drop(node.call("POST", "/snapshot"));
+            Ok::<_, Error>(())
         };
         self.0.iter().filter(|node| settle(node).is_ok()).count()
     }
