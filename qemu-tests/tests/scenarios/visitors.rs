@@ -80,19 +80,25 @@ fn a_node_holds_ten_thousand_visitors_and_survives_clients_that_never_read() {
         .or_fail();
     kit::boot(owned, &artifacts.image(Image::Generic).or_fail(), &["site"], 1);
     let gateway = kit::healthy(owned, NODE, &["site"]).services["gateway"].pid;
-    let has_alarm = || owned.status(NODE).or_fail().named_alarms.iter().any(|alarm| alarm.name == "visitors");
+    let has_alarm =
+        || owned.status(NODE).map(|it| it.named_alarms.iter().any(|alarm| alarm.name == "visitors"));
     print_memory(owned, "without visitors");
 
     let idle = visit(owned, IDLE);
     print_memory(owned, "with the idle visitors");
     idle.iter().for_each(|stream| ask(stream, b"?"));
-    assert!(!has_alarm());
+    assert!(!has_alarm().or_fail());
 
     let stalled = visit(owned, STALLED);
     stalled.iter().for_each(|mut stream| stream.write_all(DOWNLOAD).or_fail());
-    owned.wait("the alarm", || has_alarm().then_some(()).ok_or("no alarm"));
+    owned.wait("the alarm", || match has_alarm() {
+        Ok(true) => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
     print_memory(owned, "with the stalled downloads too");
     visit(owned, 1);
+    // The longest idle may have made room, but an overloaded node must not cut everyone.
+    ask(&idle[IDLE - 1], b"?");
     let status = owned.status(NODE).or_fail();
     assert_eq!(status.services["gateway"].pid, gateway, "the gateway was restarted: {status:?}");
 }

@@ -81,8 +81,10 @@ pub struct Services {
     /// The file's text, and what it says.
     parsed: Mutex<(String, Arc<Directory>)>,
     probes: Mutex<Probes>,
-    /// For probes and application traffic, which outlive a leader's term and must not hold up its requests.
-    thread: OnceLock<Arbiter>,
+    /// Application traffic outlives a leader's term, and must not hold up its requests.
+    traffic_thread: Thread,
+    /// A probe that had to wait behind that traffic would time out, and make its node look dead.
+    probe_thread: Thread,
 }
 
 impl Services {
@@ -92,7 +94,8 @@ impl Services {
             file: config.mesh.as_ref().map(|mesh| mesh.control.with_file_name(DIRECTORY_FILE)),
             parsed: Mutex::default(),
             probes: Mutex::default(),
-            thread: OnceLock::new(),
+            traffic_thread: Thread::default(),
+            probe_thread: Thread::default(),
         })
     }
 
@@ -187,7 +190,7 @@ impl Services {
         let (mut probes, now) = (self.probes(), orama_runtime::now());
         let (health, used) = probes.entry(node).or_insert_with(|| {
             let this = Arc::clone(self);
-            self.spawn("service-probe", move || this.probe(node));
+            self.probe_thread.spawn("service-probe", move || this.probe(node));
             (watch::Sender::new(Health::Unknown), now)
         });
         *used = now;
@@ -205,7 +208,9 @@ impl Services {
             };
             let answer = timeout(READINESS.timeout, ask).await.ok().flatten();
             answered = answer.as_ref().map(|_| orama_runtime::now()).or(answered);
-            let is_dead = answered.is_none_or(|at| orama_runtime::elapsed(at) >= DEAD_AFTER);
+            // This node is not dead while the gateway runs on it. Its agent is silent only if it is overloaded.
+            let is_dead =
+                answered.is_none_or(|at| node != self.own && orama_runtime::elapsed(at) >= DEAD_AFTER);
             if !self.publish(node, answer.map(Health::Answers).or(is_dead.then_some(Health::Unreachable))) {
                 return;
             }
@@ -219,6 +224,9 @@ impl Services {
         let Some((health, used)) = probes.get(&node) else { return false };
         // Every open connection waits on this channel, so only a change may wake them.
         if let Some(news) = news.filter(|news| *health.borrow() != *news) {
+            if news == Health::Unreachable && health.receiver_count() > 0 {
+                tracing::warn!(%node, "its agent does not answer, so no connection goes to its services");
+            }
             health.send_replace(news);
         }
         let is_needed = health.receiver_count() > 0 || orama_runtime::elapsed(*used) < PROBE_FOR;
@@ -227,17 +235,47 @@ impl Services {
         }
         is_needed
     }
+}
 
+/// A thread that is started by its first task.
+#[derive(Default)]
+struct Thread(OnceLock<Arbiter>);
+
+impl Thread {
     fn spawn<F: Future<Output = ()> + 'static>(
         &self,
         name: &'static str,
         work: impl FnOnce() -> F + Send + 'static,
     ) {
-        self.thread.get_or_init(Arbiter::new).spawn_fn(move || drop(orama_runtime::spawn(name, work())));
+        self.0.get_or_init(Arbiter::new).spawn_fn(move || drop(orama_runtime::spawn(name, work())));
     }
 }
 
 fn service_named(directory: &Directory, name: &str) -> Option<String> {
     let name = name.trim_end_matches('.').to_ascii_lowercase();
     directory.iter().find(|(_, it)| it.names.contains(&name)).map(|(service, _)| service.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[actix_web::test]
+    async fn a_node_is_probed_while_application_traffic_takes_all_of_its_thread() {
+        let services = Arc::new(Services {
+            own: Ipv4Addr::LOCALHOST,
+            file: None,
+            parsed: Mutex::default(),
+            probes: Mutex::default(),
+            traffic_thread: Thread::default(),
+            probe_thread: Thread::default(),
+        });
+        let (_busy, until_idle) = std::sync::mpsc::channel::<()>();
+        services.traffic_thread.spawn("busy", move || {
+            let _ended = until_idle.recv();
+            async {}
+        });
+        let health = services.watch(Ipv4Addr::new(127, 99, 0, 2));
+        orama_testing::wait::until("the probe's result", || *health.borrow() == Health::Unreachable).await;
+    }
 }

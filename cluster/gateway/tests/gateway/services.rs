@@ -150,6 +150,26 @@ async fn it_goes_to_the_first_healthy_node_that_is_listed_and_to_no_other() {
 }
 
 #[actix_web::test]
+async fn a_silent_agent_on_the_gateways_own_node_cuts_no_visitor() {
+    let gateway = Gateway::start().await;
+    let (own, other) = (instance(&gateway, 1).await, instance(&gateway, 2).await);
+    list(&gateway, json!({ "app": listing(&gateway, &[2]) }));
+    let (_, distant) = visit(&gateway).await.unwrap();
+    list(&gateway, json!({ "app": listing(&gateway, &[1]) }));
+    let (_, mut local) = visit(&gateway).await.unwrap();
+    // The own agent falls silent first, so it has been silent for longer when the other node counts as dead.
+    own.stop().await;
+    for _ in 0..3 {
+        orama_testing::wait::until("another probe", || !other.heard().is_empty()).await;
+    }
+    other.stop().await;
+    assert!(is_closed(distant).await);
+    local.write_u8(7).await.unwrap();
+    local.read_exact(&mut vec![0; hello(NAME).len() + 1]).await.unwrap();
+    assert_eq!(visit(&gateway).await.unwrap().0, 1);
+}
+
+#[actix_web::test]
 async fn every_other_connection_stays_with_the_gateway_or_is_closed() {
     let gateway = Gateway::start().await;
     let (agent, mut app) = (instance(&gateway, 2).await, listing(&gateway, &[2]));

@@ -73,7 +73,7 @@ impl Sorter {
         };
         let (slot, this) = (Arc::new(Mutex::new(caller.into_std().ok())), Arc::clone(&self));
         let (offered, (take, taken)) = (Arc::downgrade(&slot), oneshot::channel::<()>());
-        self.services.spawn("application", move || {
+        self.services.traffic_thread.spawn("application", move || {
             let caller = offered.upgrade().and_then(|slot| lock(&slot).take());
             drop(take);
             async move { _ = this.pass(caller, directory, service).await }
