@@ -162,7 +162,7 @@ fn a_recovery_that_waits_names_the_survivor_that_is_not_running() {
     let stuck = Cluster { groups: [leaderless(), leaderless()], ..cluster(recovered(), &[3, 4]) };
     let (ran, changed) = stuck.recover(&["--wait", "1s"]);
     assert!(
-        ran.code == 6 && ran.err.contains("not running on node-10.0.0.2") && changed.is_empty(),
+        ran.code == 6 && ran.err.contains("waiting for it to run on node-10.0.0.2") && changed.is_empty(),
         "{ran:?}"
     );
 }
