@@ -14,7 +14,7 @@ use crate::agent_log::AgentLog;
 use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
 
-/// What every handler needs.
+/// What the API needs to know about its node. [`serve`] converts it for the handlers.
 #[derive(Clone)]
 pub struct Node {
     pub registry: Registry,

@@ -38,8 +38,8 @@ const DATA_PARTITION: u32 = 4;
 const TPM: &str = "/dev/tpmrm0";
 /// The random id that the kernel generates for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-/// The time from spawning the services until they are usually ready, the key has been reshared, and the
-/// gateway has sent its first requests. Code that still runs after the release is mapped again.
+/// How long after spawning the services the agent unmaps the code of its boot. By then the services are
+/// usually ready and the key has been reshared. Any code that runs later is mapped again.
 const BOOT_SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
 pub struct Hardware {
