@@ -96,6 +96,8 @@ fn refusals_are_counted_and_explained(scenario: &Scenario, enrolled: &Enrolled) 
     assert!(processes.is_some_and(|count| (1..=16).contains(&count)), "the limit holds: {processes:?}");
 }
 
+/// Only the deaf abuser has a short grace time. The others are throttled by their CPU quotas, so how soon they handle a
+/// signal depends on the machine's speed: the 16 processes of `forks` share 8 % of one emulated processor.
 fn nothing_outlives_its_stop(scenario: &Scenario, enrolled: &Enrolled) {
     for name in ABUSERS {
         let service_name = format!("abuse-{name}");
@@ -103,8 +105,8 @@ fn nothing_outlives_its_stop(scenario: &Scenario, enrolled: &Enrolled) {
         let stopped = wait(scenario, enrolled, &service_name, "stopped", |service| {
             service.state == ServiceState::Stopped
         });
-        let deaf = stopped.reason.contains("after 3 s it had to be killed");
-        assert_eq!(deaf, name == "deaf", "{name}: {}", stopped.reason);
+        let was_killed = stopped.reason.contains("it had to be killed");
+        assert_eq!(was_killed, name == "deaf", "{name}: {}", stopped.reason);
     }
     let metrics = metrics(scenario, enrolled);
     for name in ABUSERS {
