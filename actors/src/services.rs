@@ -393,8 +393,10 @@ impl Handler<StopAll> for ServicesActor {
         let (roster, links, facts) =
             (Arc::clone(&self.roster), Arc::clone(&self.links), self.to.facts.clone());
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
-        let stop =
-            async move { stop_all(&roster, &links, &facts, &message.why, || starts.get() != before).await };
+        let stop = async move {
+            let _draining = stop::drain(&facts).await;
+            stop_all(&roster, &links, &facts, &message.why, || starts.get() != before).await;
+        };
         let going_down = self.to.facts.going_down();
         Box::pin(stop.into_actor(self).map(|(), _, _| drop(going_down)))
     }

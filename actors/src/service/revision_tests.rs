@@ -380,3 +380,26 @@ async fn a_killed_worker_raises_an_alarm_and_a_node_that_goes_down_tells_its_pee
     node.hears(1, ENFORCE).await;
     until("a restart clears the alarm", || alarm().is_none()).await;
 }
+
+#[actix::test]
+async fn a_node_with_a_public_name_sends_visitors_elsewhere_before_it_stops_any_service() {
+    use orama_protocol::update::Serving;
+    let public = format!("{APP}tls = {{ names = ['app.example.com'], port = 8443 }}\n");
+    let node = cluster(1, &public, SHORT).await.remove(0);
+    let serving = || crate::update::readiness::of(node.facts())["app"];
+    let pids = || Vec::from_iter(node.facts().services().values().map(|service| service.pid));
+    until("a ready service", || serving() == Serving::Ready).await;
+    let before = pids();
+
+    let start_again = async {
+        until("the drain", || serving() == Serving::Down).await;
+        node.house.start().await;
+    };
+    futures_util::future::join(node.house.stop_all(), start_again).await;
+    assert_eq!((serving(), pids()), (Serving::Ready, before), "a start during the drain cancels the stop");
+
+    let began = std::time::Instant::now();
+    node.house.stop_all().await;
+    assert!(began.elapsed() >= Duration::from_secs(5));
+    assert_eq!(node.app().state, ServiceState::Stopped);
+}

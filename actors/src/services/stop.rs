@@ -2,15 +2,38 @@
 //! longer restarted is stopped too, so that it can flush and the volume can be closed.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use orama_protocol::agent::ServiceState;
 
 use super::order::{self, Node};
 use super::{PUBLISHER, Roster, ServiceLinks};
-use crate::facts::Facts;
+use crate::facts::{Draining, Facts};
 use crate::service::{StopInTime, stop_unsupervised};
 use crate::supervise::unless_gone;
+
+/// Gateways notice within a second or two that a node drains. The rest of this time is for requests under way.
+const DRAIN_TIME: Duration = Duration::from_secs(5);
+
+/// Gives visitors time to finish, if a service with a public name runs here. Many programs exit at their stop signal
+/// without waiting for requests, and most of these come through other nodes' gateways.
+/// New visitors go elsewhere for as long as the result is kept.
+pub(super) async fn drain(facts: &Facts) -> Option<Draining> {
+    let is_public = |name: &str| facts.policy(name).is_some_and(|policy| policy.tls().is_some());
+    if !facts
+        .services()
+        .iter()
+        .any(|(name, service)| service.state == ServiceState::Running && is_public(name))
+    {
+        return None;
+    }
+    let draining = facts.publish_draining(PUBLISHER);
+    tracing::info!("letting visitors finish their requests for {} s", DRAIN_TIME.as_secs());
+    tokio::time::sleep(DRAIN_TIME).await;
+    Some(draining)
+}
 
 /// Lets the shutdown stop these services even if the services actor is no longer restarted.
 pub(super) fn offer_direct_stop(roster: &Roster, links: &ServiceLinks, facts: &Facts) {

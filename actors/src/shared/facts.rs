@@ -32,6 +32,7 @@ use orama_protocol::peers::CustodyStatus;
 use tokio::sync::watch;
 
 pub use self::clock::ClockFault;
+pub(crate) use self::intentions::Draining;
 pub(crate) use self::machines::Machine;
 pub use self::machines::{GATEWAY, Machines, REGISTRY};
 pub(crate) use self::profiles::Active;

@@ -15,7 +15,9 @@ pub const PATH: &str = READINESS.path;
 const NODES_MAX: usize = 16;
 
 pub fn of(facts: &Facts) -> BTreeMap<String, Serving> {
-    facts.services().iter().map(|(name, service)| (name.clone(), Serving::of(service))).collect()
+    let is_draining = facts.is_draining();
+    let serving = |service| if is_draining { Serving::Down } else { Serving::of(service) };
+    facts.services().iter().map(|(name, service)| (name.clone(), serving(service))).collect()
 }
 
 /// Returns, for each of `services`, its state on each of the other nodes.

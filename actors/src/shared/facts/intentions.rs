@@ -11,11 +11,16 @@ pub(super) struct Intentions {
     is_dismissed: AtomicBool,
     has_leave_command: AtomicBool,
     going_down: Arc<()>,
+    draining: Arc<()>,
 }
 
 /// While this exists, the node reports its services as unhealthy to peers that wait to begin a trial.
 #[must_use]
 pub(crate) struct GoingDown(#[expect(dead_code, reason = "only its references are counted")] Arc<()>);
+
+/// While this exists, gateways hear that the node's services are down, and send new connections elsewhere.
+#[must_use]
+pub(crate) struct Draining(#[expect(dead_code, reason = "only its references are counted")] Arc<()>);
 
 impl Facts {
     /// A node that is leaving never becomes a voter, since its erasure could cost the group its quorum.
@@ -41,5 +46,13 @@ impl Facts {
 
     pub(super) fn is_going_down(&self) -> bool {
         Arc::strong_count(&self.0.intentions.going_down) > 1
+    }
+
+    pub(crate) fn publish_draining(&self, _: Publisher<publisher::Services>) -> Draining {
+        Draining(Arc::clone(&self.0.intentions.draining))
+    }
+
+    pub(crate) fn is_draining(&self) -> bool {
+        Arc::strong_count(&self.0.intentions.draining) > 1
     }
 }
