@@ -5,11 +5,13 @@
 mod capacity;
 mod link;
 mod public;
+mod traffic;
 mod visitors;
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
@@ -24,6 +26,7 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
+use self::traffic::Traffic;
 use crate::clients::transport;
 use crate::config::Config;
 pub use public::divert;
@@ -38,7 +41,8 @@ const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
 /// For all of them.
 const SEARCH_LIMIT: Duration = Duration::from_secs(5);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
-/// A dead node closes nothing, so its connections are cut when its agent has not answered for this long.
+/// A dead node closes nothing, so its connections are cut when neither its agent nor any of them has been heard
+/// for this long.
 const DEAD_AFTER: Duration = Duration::from_secs(5);
 /// A node without connections is probed for this long.
 const PROBE_FOR: Duration = Duration::from_secs(60);
@@ -71,8 +75,13 @@ enum Health {
     Answers(BTreeMap<String, Serving>),
 }
 
-/// By node, with the time of the last use.
-type Probes = BTreeMap<Ipv4Addr, (watch::Sender<Health>, Instant)>;
+struct Probe {
+    health: watch::Sender<Health>,
+    last_used: Instant,
+    traffic: Traffic,
+}
+
+type Probes = BTreeMap<Ipv4Addr, Probe>;
 
 pub struct Services {
     own: Ipv4Addr,
@@ -188,13 +197,27 @@ impl Services {
     /// However many connections ask, a node has one probe.
     fn watch(self: &Arc<Self>, node: Ipv4Addr) -> watch::Receiver<Health> {
         let (mut probes, now) = (self.probes(), orama_runtime::now());
-        let (health, used) = probes.entry(node).or_insert_with(|| {
+        let probe = probes.entry(node).or_insert_with(|| {
             let this = Arc::clone(self);
             self.probe_thread.spawn("service-probe", move || this.probe(node));
-            (watch::Sender::new(Health::Unknown), now)
+            Probe { health: watch::Sender::new(Health::Unknown), last_used: now, traffic: Traffic::default() }
         });
-        *used = now;
-        health.subscribe()
+        probe.last_used = now;
+        probe.health.subscribe()
+    }
+
+    /// While the socket exists, what arrives on it shows that its node is alive. Under load, a node or its link
+    /// may still carry its connections when probes time out.
+    pub fn count_traffic_as_answers(&self, node: Ipv4Addr, socket: &Arc<impl AsFd + Send + Sync + 'static>) {
+        if let Some(probe) = self.probes().get_mut(&node) {
+            probe.traffic.add(socket);
+        }
+    }
+
+    fn has_recent_traffic(&self, node: Ipv4Addr) -> bool {
+        // The copy is made so that new connections do not wait for thousands of system calls.
+        let traffic = self.probes().get(&node).map(|probe| probe.traffic.clone());
+        traffic.is_some_and(|traffic| traffic.has_arrived_within(DEAD_AFTER))
     }
 
     async fn probe(self: Arc<Self>, node: Ipv4Addr) {
@@ -209,8 +232,9 @@ impl Services {
             let answer = timeout(READINESS.timeout, ask).await.ok().flatten();
             answered = answer.as_ref().map(|_| orama_runtime::now()).or(answered);
             // This node is not dead while the gateway runs on it. Its agent is silent only if it is overloaded.
-            let is_dead =
-                answered.is_none_or(|at| node != self.own && orama_runtime::elapsed(at) >= DEAD_AFTER);
+            let is_dead = answered.is_none_or(|at| {
+                node != self.own && orama_runtime::elapsed(at) >= DEAD_AFTER && !self.has_recent_traffic(node)
+            });
             if !self.publish(node, answer.map(Health::Answers).or(is_dead.then_some(Health::Unreachable))) {
                 return;
             }
@@ -221,7 +245,8 @@ impl Services {
     /// False when the node's probe is no longer needed.
     fn publish(&self, node: Ipv4Addr, news: Option<Health>) -> bool {
         let mut probes = self.probes();
-        let Some((health, used)) = probes.get(&node) else { return false };
+        let Some(Probe { health, last_used, traffic }) = probes.get_mut(&node) else { return false };
+        traffic.forget_closed();
         // Every open connection waits on this channel, so only a change may wake them.
         if let Some(news) = news.filter(|news| *health.borrow() != *news) {
             if news == Health::Unreachable && health.receiver_count() > 0 {
@@ -229,7 +254,7 @@ impl Services {
             }
             health.send_replace(news);
         }
-        let is_needed = health.receiver_count() > 0 || orama_runtime::elapsed(*used) < PROBE_FOR;
+        let is_needed = health.receiver_count() > 0 || orama_runtime::elapsed(*last_used) < PROBE_FOR;
         if !is_needed {
             probes.remove(&node);
         }

@@ -170,6 +170,37 @@ async fn a_silent_agent_on_the_gateways_own_node_cuts_no_visitor() {
 }
 
 #[actix_web::test]
+async fn a_node_whose_agent_is_silent_keeps_its_visitors_while_any_of_them_has_traffic() {
+    let gateway = Gateway::start().await;
+    let (loaded, other) = (instance(&gateway, 2).await, instance(&gateway, 3).await);
+    list(&gateway, json!({ "app": listing(&gateway, &[3]) }));
+    let (_, at_other) = visit(&gateway).await.unwrap();
+    list(&gateway, json!({ "app": listing(&gateway, &[2]) }));
+    let ((_, mut busy), (_, mut idle)) = (visit(&gateway).await.unwrap(), visit(&gateway).await.unwrap());
+    let echoes = async {
+        loop {
+            busy.write_u8(7).await.unwrap();
+            busy.read_u8().await.unwrap();
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    // The loaded node's agent falls silent first, so it has been silent for longer when the other counts as dead.
+    let other_dies = async {
+        loaded.stop().await;
+        for _ in 0..3 {
+            orama_testing::wait::until("another probe", || !other.heard().is_empty()).await;
+        }
+        other.stop().await;
+        assert!(is_closed(at_other).await);
+    };
+    tokio::select! { () = echoes => {}, () = other_dies => {} }
+    idle.write_u8(7).await.unwrap();
+    idle.read_exact(&mut vec![0; hello(NAME).len() + 1]).await.unwrap();
+    assert_eq!(visit(&gateway).await.unwrap().0, 2);
+    assert!(is_closed(busy).await, "without traffic the node counts as dead");
+}
+
+#[actix_web::test]
 async fn every_other_connection_stays_with_the_gateway_or_is_closed() {
     let gateway = Gateway::start().await;
     let (agent, mut app) = (instance(&gateway, 2).await, listing(&gateway, &[2]));

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Shutdown};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{getsockopt, sockopt};
@@ -47,7 +47,7 @@ getsockopt_impl!(MemoryInfo, libc::SOL_SOCKET, libc::SO_MEMINFO, [u32; 6], socko
 pub struct Link {
     pub visitor: TcpStream,
     peer: IpAddr,
-    service: OnceLock<TcpStream>,
+    service: OnceLock<Arc<TcpStream>>,
     last_moved: Mutex<Instant>,
     /// How much was read from one socket and waits for room in the other.
     held_bytes: AtomicUsize,
@@ -69,8 +69,8 @@ impl Link {
     }
 
     /// Carries data until both sides have closed, or one has failed.
-    pub async fn carry(&self, service: TcpStream) -> io::Result<()> {
-        let (visitor, service) = (&self.visitor, self.service.get_or_init(|| service));
+    pub async fn carry(&self, service: Arc<TcpStream>) -> io::Result<()> {
+        let (visitor, service) = (&self.visitor, &**self.service.get_or_init(|| service));
         tune(service)?;
         let requests = async {
             // A service that refuses an upload closes early, and its response must still arrive.
@@ -153,7 +153,7 @@ impl Link {
     }
 
     fn sockets(&self) -> impl Iterator<Item = &TcpStream> {
-        [&self.visitor].into_iter().chain(self.service.get())
+        [&self.visitor].into_iter().chain(self.service.get().map(Arc::as_ref))
     }
 }
 

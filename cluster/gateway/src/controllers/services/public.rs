@@ -98,8 +98,10 @@ impl Sorter {
         let _place = self.visitors.admit(Arc::clone(&link));
         let carried = async {
             // The box frees the memory for connecting once that is done.
-            let Instance { stream, lost, .. } =
+            let Instance { stream, address, lost } =
                 Box::pin(self.open(&link.visitor, directory, service)).await?;
+            let stream = Arc::new(stream);
+            self.services.count_traffic_as_answers(*address.ip(), &stream);
             tokio::select! { carried = link.carry(stream) => carried.ok(), () = lost => None }
         };
         tokio::select! { carried = carried => carried, () = link.is_cut() => None }

@@ -27,7 +27,7 @@ async fn connect(visitors: &Arc<Visitors>) -> (TcpStream, TcpStream) {
     actix_rt::spawn(async move {
         let link = Arc::new(Link::new(front).unwrap());
         let _place = visitors.admit(link.clone());
-        tokio::select! { () = link.is_cut() => {}, _ = link.carry(back) => {} }
+        tokio::select! { () = link.is_cut() => {}, _ = link.carry(back.into()) => {} }
     });
     pass(&mut client, &mut service).await;
     pass(&mut service, &mut client).await;
