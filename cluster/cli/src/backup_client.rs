@@ -47,7 +47,7 @@ pub fn follow<T: DeserializeOwned>(
     output: &Output,
     mut data: impl FnMut(Frame) -> Result<(), Failure>,
 ) -> Result<T, Failure> {
-    let mut frames = gateway.post_for_frames(path, body).map_err(refused(doing))?;
+    let mut frames = gateway.post_for_frames(path, &[], body).map_err(refused(doing))?;
     let lost = |error: CallError| {
         error.with_next(
             doing,

@@ -1,26 +1,25 @@
 //! `orama connect`: forwards a local port to a service, through the gateway. The gateway chooses a healthy node for each
 //! connection, so a client follows a failover by connecting again.
 
-use std::io::Write as _;
+mod backlog;
+mod tunnel;
+
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
-use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use orama_backup::frames::Frame;
-use orama_protocol::services::{CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest, Connected};
+use orama_protocol::services::{ConnectRequest, Connected};
 use serde_json::json;
 
+use self::tunnel::Tunnel;
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway};
+use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
 use crate::suggest;
 use crate::text::printable;
 use crate::wait::Wait;
 
-/// The gateway sends a frame every second, and one that has died closes nothing.
-const SILENCE_LIMIT: Duration = Duration::from_secs(6);
 /// How long a client's connection waits for a healthy instance, as during the service's election.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(15);
 /// Only root can listen below it.
@@ -52,7 +51,8 @@ pub fn run(args: &ConnectArgs, gateway: &Gateway, output: &Output) -> Result<(),
     let known = CLIENTS.iter().find(|(name, ..)| *name == args.service);
     let request = ConnectRequest::new(args.service.clone(), args.port.or(known.map(|(_, port, _)| *port)));
     // A first connection, so that a refusal ends the command.
-    let Connected { node_id, port, .. } = open(gateway, &request).map_err(|it| refused(&request, it))?.0;
+    let Connected { node_id, port, .. } =
+        Tunnel::open(gateway, &request).map_err(|it| refused(&request, it))?.close();
     let (listener, local) = match chosen {
         Some(chosen) => chosen,
         None => listen(args, if port < FIRST_FREE_PORT { 0 } else { port })?,
@@ -97,14 +97,6 @@ fn listen(args: &ConnectArgs, port: u16) -> Result<(TcpListener, u16), Failure> 
     })
 }
 
-type Frames = Box<dyn FnMut() -> Result<Frame, CallError> + Send>;
-
-fn open(gateway: &Gateway, request: &ConnectRequest) -> Result<(Connected, Frames), CallError> {
-    let mut frames = gateway.post_for_frames(CONNECT_PATH, request)?;
-    let first = if let Frame::Begin(json) = frames.receive()? { json } else { String::new() };
-    Ok((gateway::decode(CONNECT_PATH, first.as_bytes())?, Box::new(move || frames.receive())))
-}
-
 fn refused(request: &ConnectRequest, error: CallError) -> Failure {
     let doing = format!("cannot connect to {}", printable(&request.service, 64));
     let CallError::Status { status, .. } = error else { return error.into_failure(&doing) };
@@ -122,11 +114,11 @@ fn refused(request: &ConnectRequest, error: CallError) -> Failure {
     error.with_next(&doing, exit, &next)
 }
 
-/// Until either end closes the connection. Its threads are not waited for: they may hang on a dead gateway.
-fn forward(gateway: &Gateway, request: &ConnectRequest, mut client: &TcpStream) -> Result<(), String> {
+/// Returns when either end has closed the connection.
+fn forward(gateway: &Gateway, request: &ConnectRequest, client: &TcpStream) -> Result<(), String> {
     let wait = Wait::up_to(FAILOVER_LIMIT);
-    let (connected, mut receive) = loop {
-        match open(gateway, request) {
+    let tunnel = loop {
+        match Tunnel::open(gateway, request) {
             Err(error) if error.is_transient() && wait.again_quietly() => {}
             Err(error @ CallError::Untrusted(..)) => {
                 let why = orama_failure::chain(&error);
@@ -137,20 +129,8 @@ fn forward(gateway: &Gateway, request: &ConnectRequest, mut client: &TcpStream) 
             opened => break opened.map_err(|error| refused(request, error).what().to_owned())?,
         }
     };
-    let lost = |why: &str| printable(&format!("lost a connection to {}: {why}", connected.node_id), 500);
-    let mut input = client.set_nodelay(true).and(client.try_clone()).map_err(|it| lost(&it.to_string()))?;
-    let (gateway, path) = (gateway.clone(), format!("{CONNECT_INPUT_PATH}?id={}", connected.id));
-    let ((uploaded, upload), (sender, frames)) = (mpsc::channel(), mpsc::sync_channel(4));
-    thread::spawn(move || drop(uploaded.send(gateway.upload(&path, &mut input))));
-    thread::spawn(move || while receive().is_ok_and(|frame| sender.send(frame).is_ok()) {});
-    loop {
-        match frames.recv_timeout(SILENCE_LIMIT) {
-            Ok(Frame::Data(bytes)) if client.write_all(&bytes).is_ok() => {}
-            Ok(Frame::Data(_) | Frame::Done(_)) => return Ok(()),
-            Ok(Frame::Failed(why)) => return Err(lost(&why)),
-            // Only now, as a service may answer and close before it has read everything.
-            Ok(_) => upload.try_recv().unwrap_or(Ok(())).map_err(|it| lost(&orama_failure::chain(&it)))?,
-            Err(_) => return Err(lost("the node or the gateway is gone, or the credential was withdrawn")),
-        }
-    }
+    let node_id = tunnel.connected.node_id.clone();
+    tunnel
+        .carry(gateway, client)
+        .map_err(|why| printable(&format!("lost a connection to {node_id}: {why}"), 500))
 }

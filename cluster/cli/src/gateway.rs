@@ -34,6 +34,7 @@ pub use self::failover::PATIENCE;
 use self::failover::{BRIEF_PATIENCE, Headers, Sent};
 pub use self::node::NodeClient;
 use self::route::Route;
+pub use self::stream::Frames;
 use crate::failure::{Exit, Failure};
 use crate::text;
 
@@ -176,6 +177,13 @@ impl Gateway {
     pub fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
         self.check_unambiguous()?;
         self.client.send(Agent::post::<String>, path, body, self.key.as_ref())
+    }
+
+    /// Posts without waiting for a leader, and gives up after `limit`.
+    pub fn post_within(&self, limit: Duration, path: &str, body: &impl Serialize) -> Result<(), CallError> {
+        self.check_unambiguous()?;
+        let post = |agent: &Agent, url: String| agent.post(url).config().timeout_global(Some(limit)).build();
+        self.with_patience(Duration::ZERO).client.send(post, path, body, self.key.as_ref()).map(drop)
     }
 
     /// Posts with an invite token in place of the API key.

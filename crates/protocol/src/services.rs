@@ -12,6 +12,13 @@ pub const DIRECTORY_FILE: &str = "services.json";
 pub const CONNECT_PATH: &str = "/v1/service/connect";
 /// `PUT` with `?id=ID` streams the client's bytes to that connection.
 pub const CONNECT_INPUT_PATH: &str = "/v1/service/connect/input";
+/// `POST` [`Delivered`] to let a connection with a window send more.
+pub const CONNECT_DELIVERED_PATH: &str = "/v1/service/connect/delivered";
+/// With this header on [`CONNECT_PATH`], the gateway sends at most so many of the service's bytes beyond those
+/// that were reported as delivered. It is not a field, since release 0.4 refuses fields that it does not know.
+pub const CONNECT_WINDOW_HEADER: &str = "orama-window-bytes";
+/// The text of a heartbeat while the gateway waits for [`Delivered`]. Any other heartbeat is empty.
+pub const WINDOW_FULL: &str = "the window is full";
 
 /// By the name of the service. It is derived from the release, the settings and the member list.
 pub type Directory = BTreeMap<String, Listing>;
@@ -52,11 +59,30 @@ pub struct Connected {
     pub id: String,
     pub node_id: String,
     pub port: u16,
+    /// The value of [`CONNECT_WINDOW_HEADER`], if the gateway keeps to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub window_bytes: Option<u64>,
 }
 
 impl Connected {
     pub fn new(id: String, node: Ipv4Addr, port: u16) -> Self {
-        Self { id, node_id: crate::node_id(node), port }
+        Self { id, node_id: crate::node_id(node), port, window_bytes: None }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Delivered {
+    /// From the first frame of the connection.
+    pub id: String,
+    /// How many of the service's bytes the client has taken since the connection began.
+    pub bytes: u64,
+}
+
+impl Delivered {
+    pub fn new(id: String, bytes: u64) -> Self {
+        Self { id, bytes }
     }
 }
 

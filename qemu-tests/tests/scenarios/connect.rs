@@ -1,4 +1,4 @@
-//! `orama connect rqlite`, with the client command that it prints, through the death of the node that has both the
+//! `orama connect rqlite`, with the client command that it prints, through a long pause of the client and the death of the node that has both the
 //! connection and the leading gateway.
 
 use std::io::Read as _;
@@ -12,6 +12,8 @@ use qemu_tests::process::Process;
 use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE_SECONDS: u32 = 30;
+const LARGE_BYTES: usize = 40_000_000;
 
 #[test]
 fn a_local_port_leads_to_rqlite_before_and_after_the_death_of_its_node() {
@@ -43,16 +45,26 @@ fn a_local_port_leads_to_rqlite_before_and_after_the_death_of_its_node() {
     // As an operator would paste it.
     let path = format!("{}:/usr/bin", program.with_file_name("").display());
     let client = printed["client"].as_str().expect("a command");
-    let query = |owned: &OwnedCluster, client: &str| {
+    let shell = |owned: &OwnedCluster, line: &str| {
         let mut shell = owned.fleet.network().command("/bin/sh");
-        shell.args(["-c", client]).env_clear().env("PATH", &path).envs(owned.access.clone());
-        let answer = String::from_utf8_lossy(&shell.output().or_fail().stdout).into_owned();
+        shell.args(["-c", line]).env_clear().env("PATH", &path).envs(owned.access.clone());
+        String::from_utf8_lossy(&shell.output().or_fail().stdout).into_owned()
+    };
+    let query = |owned: &OwnedCluster, client: &str| {
+        let answer = shell(owned, client);
         if answer.contains(r#""values":[[1]]"#) { Ok(()) } else { Err(answer + &logged()) }
     };
     query(&owned, client).expect("the printed command works");
     // From here on only the connection is timed, without a request for the password.
     let secret: Value = owned.orama(&["secret", "rqlite"]).or_fail();
     let client = &client.replace("$(orama secret rqlite)", secret["secret"].as_str().expect("a password"));
+
+    // The client stops reading for longer than a gateway waits for any response to be read. The result is larger
+    // than all buffers on the way.
+    let large = client.replace("SELECT+1", &format!("SELECT+printf(%27%25.{LARGE_BYTES}c%27,%27z%27)"));
+    let paused =
+        shell(&owned, &format!("{large} | (head -c 1 >/dev/null; sleep {PAUSE_SECONDS}; tr -cd z | wc -c)"));
+    assert_eq!(paused.trim(), LARGE_BYTES.to_string(), "{}", logged());
 
     // The later request shows that this connection has been accepted.
     let mut idle = owned.fleet.network().run(|| TcpStream::connect("127.0.0.1:4001")).or_fail();

@@ -36,7 +36,7 @@ const SEARCH_LIMIT: Duration = Duration::from_secs(2);
 const SEARCH_EVERY: Duration = Duration::from_secs(5);
 
 pub(super) type Sent = Result<Response<Body>, ureq::Error>;
-pub(super) type Headers<'a> = &'a [(&'static str, String)];
+pub type Headers<'a> = &'a [(&'static str, String)];
 
 impl Client {
     /// `send` makes one attempt with the given headers, and `read` takes a successful response.

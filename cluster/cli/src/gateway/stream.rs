@@ -38,12 +38,17 @@ impl Gateway {
     }
 
     /// Repeated like any request until the stream begins.
-    pub fn post_for_frames(&self, path: &str, body: &impl Serialize) -> Result<Frames, CallError> {
+    pub fn post_for_frames(
+        &self,
+        path: &str,
+        headers: Headers<'_>,
+        body: &impl Serialize,
+    ) -> Result<Frames, CallError> {
         self.check_unambiguous()?;
         let (client, body) = (&self.client, serde_json::to_vec(body).expect("wire types are JSON"));
         let send = |more: Headers<'_>| {
-            let request =
-                with_headers(client.agent.post(format!("{}{path}", client.base)), self.key.as_ref(), more);
+            let request = client.agent.post(format!("{}{path}", client.base));
+            let request = with_headers(request, self.key.as_ref(), &[headers, more].concat());
             // The gateway sends a frame every few seconds, so silence means that it hangs.
             let request = request.config().timeout_global(None).timeout_per_read(Some(CALL_TIMEOUT)).build();
             request.content_type("application/json").send(&body[..])

@@ -11,7 +11,7 @@ use orama_protocol::BODY_LIMIT_BYTES;
 use orama_protocol::backup::{RESTORE_PART_PATH, RESTORE_PATH};
 use orama_protocol::role_change::ROLE_PATH;
 use orama_protocol::rotate::ROTATION_PATH;
-use orama_protocol::services::CONNECT_INPUT_PATH;
+use orama_protocol::services::{CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH};
 use orama_protocol::statement::{STATEMENT_LIMIT_BYTES, STATEMENT_PATH};
 use schemars::generate::SchemaSettings;
 use serde::de::IgnoredAny;
@@ -35,7 +35,8 @@ pub async fn require_key(
     };
     request.extensions_mut().insert(operator.clone());
     // The parts of a restore are too many to log; its beginning and its switch are logged. So is the opening of a connection.
-    if request.method() == Method::GET || [RESTORE_PART_PATH, CONNECT_INPUT_PATH].contains(&path) {
+    let is_part = [RESTORE_PART_PATH, CONNECT_INPUT_PATH, CONNECT_DELIVERED_PATH].contains(&path);
+    if request.method() == Method::GET || is_part {
         access::permit(&operator, needed)?;
         node_key::permit(request.request(), path, b"").await?;
         return next.call(request).await;

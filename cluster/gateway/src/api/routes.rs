@@ -33,7 +33,9 @@ use orama_protocol::replicas::{
 };
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
 use orama_protocol::rotate::{ROTATION_PATH, RotationRequest, RotationState};
-use orama_protocol::services::{CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest};
+use orama_protocol::services::{
+    CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest, Delivered,
+};
 use orama_protocol::signing::{SIGNING_PATH, Signing};
 use orama_protocol::statement::{
     ClusterStatements, Delivery, OwnerStatement, SETTINGS_HISTORY_PATH, STATEMENT_PATH,
@@ -198,6 +200,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST CONNECT_PATH, OWN, connect::open(ConnectRequest) -> [] "application/octet-stream";
     /// Stream the client's bytes to that connection
     PUT CONNECT_INPUT_PATH, OWN, connect::input[connect::InputQuery]() -> [Object];
+    /// Report how much the client has taken from that connection
+    POST CONNECT_DELIVERED_PATH, OWN, connect::delivered(Delivered) -> [Object];
     /// Back up the registry, encrypted to the owner's wallet
     POST BACKUP_PATH, OPERATE, backup::take(BackupRequest) -> [Backup];
     /// Restore a backup into a registry without nodes

@@ -17,7 +17,7 @@ use orama_protocol::role_change::ROLE_PATH;
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotate::ROTATION_PATH;
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH, Grant, Rotation};
-use orama_protocol::services::{CONNECT_INPUT_PATH, CONNECT_PATH};
+use orama_protocol::services::{CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH, CONNECT_PATH};
 use orama_protocol::statement::{STATEMENT_PATH, STATEMENT_SECRETS_PATH};
 use orama_protocol::update::{AGENT_ROLLBACK_PATH, ROLLBACK_PATH};
 use orama_wallet::SecretKey;
@@ -155,7 +155,7 @@ cases! { |c, path|
     };
     secret [SECRET_PATH] c.post(path, json!({ "service": "rqlite" })).await;
     // Their only writes are those of the audit log.
-    connect_to_no_service [CONNECT_PATH, CONNECT_INPUT_PATH] {
+    connect_to_no_service [CONNECT_PATH, CONNECT_INPUT_PATH, CONNECT_DELIVERED_PATH] {
         let response = c.call(path, KEY, &json!({ "service": "rqlite" })).await;
         assert_eq!(response.status, 404);
         response.body

@@ -1,9 +1,11 @@
-//! The two routes of `orama connect`. The table of routes has its own tests of who may call them.
+//! The routes of `orama connect`. The table of routes has its own tests of who may call them.
 
 use futures_util::StreamExt as _;
 use orama_backup::frames::Frame;
 use orama_protocol::audit::AUDIT_PATH;
-use orama_protocol::services::{CONNECT_INPUT_PATH, CONNECT_PATH, Connected};
+use orama_protocol::services::{
+    CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH, CONNECT_PATH, CONNECT_WINDOW_HEADER, Connected, WINDOW_FULL,
+};
 use serde_json::json;
 use tokio::task::JoinHandle;
 
@@ -56,6 +58,62 @@ async fn a_connection_is_audited_carries_both_directions_and_ends_with_its_crede
     let (_, rest) = open(&gateway, &ada).await;
     assert_eq!(gateway.post("/v1/operator/key/withdraw", json!({ "name": "ada" })).await.0, 200);
     assert!(!matches!(rest.await.unwrap().last(), Some(Frame::Done(_))));
+}
+
+#[actix_web::test]
+async fn a_connection_with_a_window_sends_only_heartbeats_until_more_is_delivered() {
+    const WINDOW: usize = 1000;
+    let gateway = Gateway::start().await;
+    let (_agent, ada) = (instance(&gateway, 2).await, key(&gateway, "ada", "own").await);
+    list(&gateway, json!({ "app": listing(&gateway, &[2]) }));
+    let open = async |window: &str| {
+        let request = gateway.client.post(gateway.url(CONNECT_PATH)).bearer_auth(&ada);
+        request
+            .insert_header((CONNECT_WINDOW_HEADER, window))
+            .send_json(&json!({ "service": "app" }))
+            .await
+            .unwrap()
+    };
+    for invalid in ["0", "-1", "1k", "18446744073709551616"] {
+        assert_eq!(open(invalid).await.status(), 400, "{invalid}");
+    }
+    let (mut response, mut unread) = (open(&WINDOW.to_string()).await, Vec::new());
+    let mut next_frame = async || loop {
+        if let Ok(frame) = Frame::read(&mut &unread[..]) {
+            unread.drain(..frame.encode().len());
+            return frame;
+        }
+        unread.extend(response.next().await.unwrap().unwrap());
+    };
+    let Frame::Begin(connected) = next_frame().await else { panic!("no first frame") };
+    let Connected { id, window_bytes, .. } = serde_json::from_str(&connected).unwrap();
+    assert_eq!(window_bytes, Some(WINDOW as u64));
+    let input = gateway.client.put(gateway.url(&format!("{CONNECT_INPUT_PATH}?id={id}"))).bearer_auth(&ada);
+    assert_eq!(input.send_body(vec![b'x'; 3 * WINDOW]).await.unwrap().status(), 200);
+
+    // This reads until the count is reached, and then until a heartbeat shows that no more data was ready.
+    let mut received = 0;
+    let mut receive_exactly = async |expected: usize| loop {
+        match next_frame().await {
+            Frame::Data(bytes) => received += bytes.len(),
+            Frame::Progress(_) if received < expected => {}
+            other => return (received, other),
+        }
+    };
+    let report = async |key: &str, bytes: u64| {
+        let request = gateway.client.post(gateway.url(CONNECT_DELIVERED_PATH)).bearer_auth(key);
+        request.send_json(&json!({ "id": id, "bytes": bytes })).await.unwrap().status()
+    };
+    let heartbeat = || Frame::Progress(WINDOW_FULL.into());
+    assert_eq!(report(&gateway.admin_key, u64::MAX).await, 404, "another operator's report");
+    assert_eq!(receive_exactly(WINDOW).await, (WINDOW, heartbeat()));
+    for bytes in [600, 500] {
+        assert_eq!(report(&ada, bytes).await, 200);
+    }
+    assert_eq!(receive_exactly(WINDOW + 600).await, (WINDOW + 600, heartbeat()));
+    assert_eq!(report(&ada, u64::MAX).await, 200);
+    assert_eq!(receive_exactly(usize::MAX).await, (3 * WINDOW + 1, Frame::Done(b"{}".to_vec())));
+    assert!(!gateway.get(AUDIT_PATH).await.1.to_string().contains(CONNECT_DELIVERED_PATH));
 }
 
 #[actix_web::test]
