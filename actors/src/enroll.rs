@@ -12,7 +12,10 @@ use ipnet::Ipv4Net;
 use jiff::SignedDuration;
 use orama_mesh::{MESH_NETWORK, PrivateKey};
 use orama_protocol::Redacted;
-use orama_protocol::enroll::{ENROLL_PROTOCOL, GatewayMessage, NodeConfig, NodeMessage, RegistrationCode};
+use orama_protocol::enroll::{
+    ENROLL_PROTOCOL, GatewayMessage, NodeConfig, NodeFrame, NodeMessage, RegistrationCode,
+};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::RecoveryRequest;
 use orama_volume::vault::AgentToken;
 use orama_wallet::Address;
@@ -87,7 +90,9 @@ pub struct EnrollActor {
     server: Option<ServerHandle>,
     expiry: Option<SpawnHandle>,
     socket: Option<SpawnHandle>,
-    outgoing: Option<mpsc::Sender<NodeMessage>>,
+    outgoing: Option<mpsc::Sender<NodeFrame>>,
+    /// The code of the last refused configuration. The state machine passes on only the reason.
+    refusal: ErrorCode,
     /// The node's WireGuard private key, generated on first use. It goes only to the interface and the
     /// volume.
     own_key: Option<PrivateKey>,
@@ -180,6 +185,7 @@ impl EnrollActor {
             expiry: None,
             socket: None,
             outgoing: None,
+            refusal: ErrorCode::EnrollmentRefused,
             own_key: None,
             agreed: None,
             one_time_key: None,
@@ -238,7 +244,7 @@ impl EnrollActor {
             }
             Action::Hello => self.hello(),
             Action::Accept => self.accept(),
-            Action::Refuse(reason) => self.send_to_gateway(NodeMessage::Refused { reason }),
+            Action::Refuse(reason) => self.send_to_gateway(NodeFrame::refused(self.refusal, reason)),
             Action::Provision => self.provision(context),
             Action::SayProvisioned => self.send_to_gateway(NodeMessage::Provisioned),
             Action::SayFailed(reason) => self.send_to_gateway(NodeMessage::Failed { reason }),
@@ -417,25 +423,33 @@ impl EnrollActor {
     }
 
     /// Validates a configuration and, if it is good, keeps it until the gateway has registered the node.
-    fn consider(&mut self, config: NodeConfig, recovery: Option<&RecoveryRequest>) -> Result<(), String> {
+    fn consider(
+        &mut self,
+        config: NodeConfig,
+        recovery: Option<&RecoveryRequest>,
+    ) -> Result<(), (ErrorCode, String)> {
+        let refused = |error: &dyn std::error::Error| (ErrorCode::EnrollmentRefused, describe(error));
         if self.owner_named && config.admission.is_none() {
-            return Err(
-                "the gateway that the owner introduced sent no admission signed by the owner for this node"
-                    .into(),
-            );
+            let why =
+                "the gateway that the owner introduced sent no admission signed by the owner for this node";
+            return Err((ErrorCode::EnrollmentRefused, why.into()));
         }
-        self.preflight(self.gateway_clock).map_err(|unfit| unfit.to_string())?;
+        self.preflight(self.gateway_clock)
+            .map_err(|unfit| (ErrorCode::EnrollmentRefused, unfit.to_string()))?;
         let port = self.settings.wireguard_port;
         let key = self.own_key.get_or_insert_with(PrivateKey::generate);
         let own = check::Own { key, port, overlay: self.overlay, owner: self.settings.owner };
-        let mut checked = check::check(&config, own).map_err(|error| describe(&error))?;
+        let mut checked = check::check(&config, own).map_err(|error| refused(&error))?;
         let expected = recovery::Expected {
             successions: config.successions.clone(),
             ..recovery::Expected::now(self.settings.owner, self.overlay)
         };
         let recovery = recovery::wish(config.admission.as_ref(), recovery, &expected, &mut checked);
-        let recovery = recovery.map_err(|error| describe(&error))?;
-        let agent_token = AgentToken::generate().map_err(|error| describe(&error))?;
+        let recovery = recovery.map_err(|error| match error {
+            recovery::RecoveryProblem::Time { .. } => (ErrorCode::ClockMismatch, describe(&error)),
+            _ => refused(&error),
+        })?;
+        let agent_token = AgentToken::generate().map_err(|error| refused(&error))?;
         self.agreed = Some(AcceptedConfig {
             node: checked,
             cluster_secret: config.cluster_secret,
@@ -455,8 +469,8 @@ impl EnrollActor {
         self.send_to_gateway(NodeMessage::Accepted { agent_token });
     }
 
-    fn send_to_gateway(&mut self, message: NodeMessage) {
-        let full = self.outgoing.as_ref().is_some_and(|outgoing| outgoing.try_send(message).is_err());
+    fn send_to_gateway(&mut self, message: impl Into<NodeFrame>) {
+        let full = self.outgoing.as_ref().is_some_and(|outgoing| outgoing.try_send(message.into()).is_err());
         if full {
             tracing::warn!("cannot send to the gateway: its connection is stalled");
             self.outgoing = None;
@@ -545,8 +559,9 @@ impl Handler<FromGateway> for EnrollActor {
             GatewayMessage::Configure { config, recovery } => {
                 match self.consider(config, recovery.as_ref()) {
                     Ok(()) => Event::ConfigGood,
-                    Err(why) => {
+                    Err((code, why)) => {
                         tracing::warn!("configuration refused: {why}");
+                        self.refusal = code;
                         Event::ConfigBad(why)
                     }
                 }

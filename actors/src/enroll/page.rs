@@ -22,6 +22,7 @@ use orama_protocol::genesis::{
 use serde::de::DeserializeOwned;
 
 use super::genesis::{EnrollGenesisChecked, Progress};
+use super::genesis_check::GenesisProblem;
 use super::introduction::{IntroductionRejected, UseGateway};
 use super::preflight::OtherClock;
 use super::{GenesisRefused, PushRefused, SealedPush};
@@ -135,6 +136,9 @@ async fn genesis(request: HttpRequest, page: web::Data<Page>, body: web::Payload
             let code = match &refused {
                 GenesisRefused::NoOwner => ErrorCode::NotFound,
                 GenesisRefused::NotNow | GenesisRefused::Unfit(_) => ErrorCode::Conflict,
+                GenesisRefused::Problem(GenesisProblem::Expired { .. } | GenesisProblem::TooLong { .. }) => {
+                    ErrorCode::StatementOutOfTime
+                }
                 GenesisRefused::Problem(problem) if problem.is_unauthorized() => ErrorCode::Unauthorized,
                 GenesisRefused::Problem(_) => ErrorCode::BadRequest,
                 GenesisRefused::Seal(_) | GenesisRefused::Random(_) | GenesisRefused::Token(_) => {
@@ -162,9 +166,10 @@ async fn gateway(request: HttpRequest, page: web::Data<Page>, body: web::Payload
                 IntroductionRejected::Signature(_)
                 | IntroductionRejected::Signer(_)
                 | IntroductionRejected::Successions(_) => ErrorCode::SignatureRejected,
-                IntroductionRejected::WireguardKey(_)
-                | IntroductionRejected::OtherCluster
-                | IntroductionRejected::Time { .. } => ErrorCode::Unauthorized,
+                IntroductionRejected::WireguardKey(_) | IntroductionRejected::OtherCluster => {
+                    ErrorCode::Unauthorized
+                }
+                IntroductionRejected::Time { .. } => ErrorCode::StatementOutOfTime,
             };
             error(code, &crate::describe(&rejected))
         }

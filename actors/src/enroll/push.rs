@@ -64,7 +64,7 @@ impl Handler<SealedPush> for EnrollActor {
         // The reason is printed on the console, since upstream's gateway reports every 400 as a wrong code.
         serde_json::from_slice::<NodeConfig>(&plain)
             .map_err(|error| PushRefused::Malformed { line: error.line(), column: error.column() })
-            .and_then(|config| self.consider(config, None).map_err(PushRefused::Config))
+            .and_then(|config| self.consider(config, None).map_err(|(_, why)| PushRefused::Config(why)))
             .inspect_err(|refused| self.console.line(&format!("cannot accept the sealed push: {refused}")))?;
         let Some(agreed) = &self.agreed else { return Err(PushRefused::NotNow) };
         let agent_token = Redacted::new(agreed.agent_token.expose().to_owned());

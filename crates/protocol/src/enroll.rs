@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Redacted;
+use crate::errors::ErrorCode;
 use crate::genesis::GenesisOffer;
 use crate::recovery::RecoveryRequest;
 
@@ -104,6 +105,39 @@ pub enum NodeMessage {
     Provisioned,
     /// Provisioning failed; the node stays in enrollment mode with a new code.
     Failed { reason: String },
+}
+
+/// One text frame from a node. It is the extensible successor of [`NodeMessage`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct NodeFrame {
+    #[serde(flatten)]
+    pub message: NodeMessage,
+    /// The error code of [`NodeMessage::Refused`]. Older nodes send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    error_code: Option<String>,
+}
+
+impl NodeFrame {
+    pub fn refused(code: ErrorCode, reason: String) -> Self {
+        Self { message: NodeMessage::Refused { reason }, error_code: Some(code.name().into()) }
+    }
+
+    /// Returns the code if this is a refusal. A node can choose only among the codes that are about its enrollment.
+    pub fn refusal(&self) -> Option<ErrorCode> {
+        use ErrorCode::{ClockMismatch, EnrollmentRefused, SealingKeyUnsupported};
+        let NodeMessage::Refused { reason } = &self.message else { return None };
+        match ErrorCode::received(EnrollmentRefused.status(), self.error_code.as_deref(), reason) {
+            code @ (ClockMismatch | SealingKeyUnsupported) => Some(code),
+            _ => Some(EnrollmentRefused),
+        }
+    }
+}
+
+impl From<NodeMessage> for NodeFrame {
+    fn from(message: NodeMessage) -> Self {
+        Self { message, error_code: None }
+    }
 }
 
 /// Gateway to node.

@@ -77,6 +77,9 @@ codes! {
     /// The signature that must come with the request is missing, malformed or not the owner's.
     SignatureRejected = "signature_rejected", 401, Unauthorized,
         "check that this is the owner's wallet and the right node file";
+    /// A signed statement is expired, or valid for too long, by the clock of a node that is not enrolled.
+    StatementOutOfTime = "statement_out_of_time", 401, Unauthorized,
+        "check this machine's clock; set the node's hardware clock to UTC and reboot it";
     /// The guardian has revoked the calling node.
     Revoked = "revoked", 401, Unauthorized,
         "only a recovery file unlocks this node now; see docs/runbooks/stolen-node.md";
@@ -284,6 +287,13 @@ impl ErrorCode {
             .find(|code| code.status() == status)
     }
 
+    /// The code that a peer named beside this message. Only without a name is the message interpreted.
+    pub(crate) fn received(status: u16, name: Option<&str>, message: &str) -> Self {
+        let Some(name) = name else { return Self::of_uncoded(status, message) };
+        let known = Self::ALL.iter().find(|code| code.name() == name && code.status() == status);
+        known.copied().unwrap_or_else(|| Self::of_status(status))
+    }
+
     pub fn is_general(self) -> bool {
         self == Self::of_status(self.status())
     }
@@ -309,9 +319,7 @@ impl ErrorResponse {
     /// The code of a response that arrived with this status. A code that is unknown here, or that belongs to
     /// another status, counts as the general code of the status.
     pub fn code(&self, status: u16) -> ErrorCode {
-        let Some(name) = &self.code else { return ErrorCode::of_uncoded(status, &self.error) };
-        let known = ErrorCode::ALL.iter().find(|code| code.name() == name && code.status() == status);
-        known.copied().unwrap_or_else(|| ErrorCode::of_status(status))
+        ErrorCode::received(status, self.code.as_deref(), &self.error)
     }
 }
 

@@ -6,15 +6,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::enroll::Admission;
+use crate::errors::ErrorCode;
 use crate::rotation::{Grant, GrantRequest};
 use crate::statement::{Body, OwnerStatement};
 
-/// `GET` returns [`RotationState`]; with `?challenge=` it has the nodes' keys. `POST` takes a [`RotationRequest`].
+/// `GET` returns [`RotationReply`]; with `?challenge=` it has the nodes' keys. `POST` takes a [`RotationRequest`].
 pub const ROTATION_PATH: &str = "/v1/cluster/rotation";
 /// Most certificates that a rotation names as replaced. A CLI that missed more needs a new environment.
 pub const REPLACED_MAX: usize = 16;
 
-/// In the obstacle while a demoted node has yet to leave a Raft group. Clients match these words.
+/// In the obstacle while a demoted node has yet to leave a Raft group. Clients of release 0.4 match these words.
 pub const STILL_VOTES: &str = "has no quorum without the voters that get no new secret";
 
 /// Everything that the gateway needs to finish a rotation without the CLI. It can open none of the secrets.
@@ -51,6 +52,30 @@ pub struct RotationState {
     pub withdrawn: Vec<String>,
     /// Credentials of other systems that control-plane nodes know, and that only an operator can change.
     pub external: Vec<String>,
+}
+
+/// The extensible successor of [`RotationState`].
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RotationState")]
+#[non_exhaustive]
+pub struct RotationReply {
+    #[serde(flatten)]
+    pub state: RotationState,
+    /// The error code with which `obstacle` refuses a rotation. Older gateways send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    obstacle_code: Option<String>,
+}
+
+impl RotationReply {
+    /// `code` is that of the state's obstacle, if it has one.
+    pub fn new(state: RotationState, code: ErrorCode) -> Self {
+        Self { obstacle_code: state.obstacle.as_ref().map(|_| code.name().into()), state }
+    }
+
+    pub fn obstacle(&self) -> Option<(ErrorCode, &str)> {
+        let why = self.state.obstacle.as_deref()?;
+        Some((ErrorCode::received(ErrorCode::Conflict.status(), self.obstacle_code.as_deref(), why), why))
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

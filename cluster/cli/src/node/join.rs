@@ -68,7 +68,7 @@ fn for_machine(
 
 /// A node whose clock is wrong refuses a good signature as expired, or as valid for too long.
 fn explain_clock(failure: Failure) -> Failure {
-    if ErrorCode::of_enrollment_failure(failure.what()) != ErrorCode::ClockMismatch {
+    if !matches!(failure.code, Some(ErrorCode::ClockMismatch | ErrorCode::StatementOutOfTime)) {
         return failure;
     }
     failure.next(format!(

@@ -13,7 +13,9 @@ use orama_protocol::Redacted;
 use orama_protocol::backup::BackupKey;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::roles::{NodeRole, Roles};
-use orama_protocol::rotate::{REPLACED_MAX, ROTATION_PATH, RotationNode, RotationRequest, RotationState};
+use orama_protocol::rotate::{
+    REPLACED_MAX, ROTATION_PATH, RotationNode, RotationReply, RotationRequest, RotationState,
+};
 use orama_protocol::rotation::{EARLIER_MAX, Rotation};
 use orama_protocol::statement::{Body, ClusterStatements, OwnerStatement};
 use orama_wallet::invite::is_for_worker;
@@ -125,15 +127,15 @@ impl Plan {
         let challenge = PrivateKey::generate();
         let path =
             format!("{ROTATION_PATH}?challenge={}", challenge.public().to_string().replace('+', "%2B"));
-        let state: RotationState =
+        let reply: RotationReply =
             gateway.get(&path).and_then(|body| gateway::decode(ROTATION_PATH, &body)).map_err(failed)?;
-        if state.next_certificate.is_some() {
-            return Err(super::elsewhere(state.obstacle));
+        if reply.state.next_certificate.is_some() {
+            return Err(super::elsewhere(reply.state.obstacle));
         }
-        if let Some(why) = &state.obstacle {
-            // The state reports the refusal that a rotation would get, but has no field for its code.
-            return Err(refused(why).with_code(ErrorCode::of_uncoded(ErrorCode::Conflict.status(), why)));
+        if let Some((code, why)) = reply.obstacle() {
+            return Err(refused(why).with_code(code));
         }
+        let state = reply.state;
         let statements = statement::state(gateway)?;
         let owner = statement::owner_of(&statements)?.ok_or_else(|| refused("the cluster has no owner"))?;
         let roles: Roles = decided(&statements, &owner)?.unwrap_or_default();

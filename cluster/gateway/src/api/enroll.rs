@@ -247,7 +247,7 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
         | AttemptError::NotReserved(_)
         | AttemptError::Conflict => ErrorCode::Conflict,
         AttemptError::NoMesh | AttemptError::Exhausted(_) | AttemptError::Mesh(_) => ErrorCode::Unavailable,
-        AttemptError::Refused(reason) => ErrorCode::of_enrollment_failure(reason),
+        AttemptError::Refused(code, _) => *code,
         AttemptError::NodeLeft => ErrorCode::NodeUnreachable,
         AttemptError::NoAnswer => ErrorCode::NodeTimeout,
         AttemptError::TooSlow => return ApiError::unavailable(error.to_string()),

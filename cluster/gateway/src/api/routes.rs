@@ -32,7 +32,7 @@ use orama_protocol::replicas::{
     NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, ReplicaSurvey,
 };
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
-use orama_protocol::rotate::{ROTATION_PATH, RotationRequest, RotationState};
+use orama_protocol::rotate::{ROTATION_PATH, RotationReply, RotationRequest};
 use orama_protocol::services::{
     CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest, Delivered,
 };
@@ -235,9 +235,9 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Get the owner's latest statements with their secrets
     POST STATEMENT_SECRETS_PATH, OWN, statements::list_with_secrets(Object) -> [ClusterStatements];
     /// Get what a rotation of the cluster secret would change, or how far it is
-    GET ROTATION_PATH, OWN, rotation::show[rotation::StateQuery]() -> [RotationState];
+    GET ROTATION_PATH, OWN, rotation::show[rotation::StateQuery]() -> [RotationReply];
     /// Begin a rotation that the owner signed
-    POST ROTATION_PATH, OWN, rotation::begin(RotationRequest) -> [RotationState];
+    POST ROTATION_PATH, OWN, rotation::begin(RotationRequest) -> [RotationReply];
     /// Let a wallet sign in
     POST WALLETS_PATH, OWN, sign_in::appoint(OperatorWallet) -> [OperatorWallet];
     /// List operators' wallets

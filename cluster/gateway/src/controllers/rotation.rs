@@ -18,8 +18,9 @@ use futures_util::future::join_all;
 use orama_config::grant::agent_token;
 use orama_config::statement::{self, Refusal, Taken};
 use orama_protocol::backup::BackupKey;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::roles::Roles;
-use orama_protocol::rotate::{RotationNode, RotationRequest, RotationState};
+use orama_protocol::rotate::{RotationNode, RotationReply, RotationRequest, RotationState};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH, Commit, Grant, Rotation};
 use orama_protocol::statement::{AGENT_STATEMENTS_PATH, Body as _};
 use orama_wallet::statement::Certificate;
@@ -86,7 +87,7 @@ impl Rotations {
         self: &Arc<Self>,
         agents: &Agents,
         challenge: Option<&str>,
-    ) -> Result<RotationState, SqlError> {
+    ) -> Result<RotationReply, SqlError> {
         let (nodes, mut state) = self.store(Self::read).await?;
         let path = challenge.map(|challenge| format!("{AGENT_GRANT_PATH}?challenge={challenge}"));
         let ask = async |(node, shown): (&Node, &mut RotationNode)| {
@@ -100,11 +101,13 @@ impl Rotations {
         };
         let refusals = join_all(nodes.iter().zip(&mut state.nodes).map(ask)).await;
         if challenge.is_some() && state.obstacle.is_none() && state.next_certificate.is_none() {
-            state.obstacle = quorum::obstacle(&self.registry, agents, &nodes)
-                .await?
-                .or(refusals.into_iter().flatten().next());
+            state.obstacle = quorum::obstacle(&self.registry, agents, &nodes).await?;
+            if state.obstacle.is_some() {
+                return Ok(RotationReply::new(state, ErrorCode::VotersRemain));
+            }
+            state.obstacle = refusals.into_iter().flatten().next();
         }
-        Ok(state)
+        Ok(RotationReply::new(state, ErrorCode::Conflict))
     }
 
     fn read(&self) -> Result<(Vec<Node>, RotationState), SqlError> {

@@ -1,6 +1,5 @@
-//! The only place where a refusal's English is interpreted. Releases 0.1 to 0.4 send no code, and neither
-//! does a node's report of a failed enrollment. Those texts cannot change any more, so nothing is added here
-//! for new codes.
+//! The only place where a refusal's English is interpreted. Releases 0.1 to 0.4 send no code. Their texts
+//! cannot change any more, so nothing is added here for new refusals.
 
 use super::ErrorCode;
 use crate::agent::NEEDS_OWNER;
@@ -18,6 +17,7 @@ impl ErrorCode {
             401 if starts("the invite token is being used") => Self::InviteInUse,
             401 if starts("the invite token") => Self::InviteUnusable,
             401 if starts("signature") => Self::SignatureRejected,
+            401 if has("this node's clock says") => Self::StatementOutOfTime,
             403 if has(NEEDS_OWNER) && has(" of the wallets ") => Self::SuccessorSignatureNeeded,
             403 if has(NEEDS_OWNER) => Self::OwnerSignatureNeeded,
             404 if starts("there is no service") || has("has no valid profile") => Self::UnknownService,
@@ -40,7 +40,7 @@ impl ErrorCode {
         }
     }
 
-    /// The code of the reason for which a node refused or gave up its enrollment, by whichever way it came.
+    /// The code of the reason for which an older node refused its enrollment, by whichever way it came.
     pub fn of_enrollment_failure(reason: &str) -> Self {
         let code = Self::of_uncoded(Self::EnrollmentRefused.status(), reason);
         if code.is_general() { Self::EnrollmentRefused } else { code }

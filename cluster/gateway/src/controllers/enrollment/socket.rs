@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_ws::{AggregatedMessage, CloseCode, CloseReason, MessageStream, Session};
-use orama_protocol::enroll::{GatewayMessage, NodeMessage};
+use orama_protocol::enroll::{GatewayMessage, NodeFrame};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RECOVERY_ANSWER_LIMIT_BYTES;
 use orama_wallet::invite::InviteSignature;
@@ -54,6 +55,8 @@ struct Conversation {
     calls: mpsc::Sender<Call>,
     /// The attempt that waits for the node's word.
     answer: Option<oneshot::Sender<Answer>>,
+    /// The code of the last frame, if that was a refusal. The state machine passes on only the reason.
+    refusal: Option<ErrorCode>,
     registered: Option<Registered>,
 }
 
@@ -90,6 +93,7 @@ pub(crate) async fn serve_machine(
         heard: Instant::now(),
         calls,
         answer: None,
+        refusal: None,
         registered: None,
     };
     conversation.run(messages, incoming, session).await;
@@ -156,8 +160,11 @@ impl Conversation {
 
     async fn message(&mut self, message: AggregatedMessage) -> Result<(), (CloseCode, Ending)> {
         match message {
-            AggregatedMessage::Text(text) => match serde_json::from_str::<NodeMessage>(&text) {
-                Ok(said) => self.advance(Event::Said(said)).await,
+            AggregatedMessage::Text(text) => match serde_json::from_str::<NodeFrame>(&text) {
+                Ok(frame) => {
+                    self.refusal = frame.refusal();
+                    self.advance(Event::Said(frame.message)).await
+                }
                 Err(_) => Err((CloseCode::Invalid, "malformed message")),
             },
             AggregatedMessage::Ping(payload) => {
@@ -227,7 +234,12 @@ impl Conversation {
                     }
                     Action::Send(message) => self.send(&message).await?,
                     Action::Accepted(token) => self.answer(Answer::Accepted(token)),
-                    Action::Refused(reason) => self.answer(Answer::Refused(reason)),
+                    Action::Refused(reason) => {
+                        self.answer(Answer::Refused(
+                            self.refusal.unwrap_or(ErrorCode::EnrollmentRefused),
+                            reason,
+                        ));
+                    }
                     Action::Step(text) => self.record_step(text).await,
                     Action::KeepRecovery(answer) => self.keep_recovery(answer).await?,
                     Action::Provisioned => self.provisioned().await,

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use orama_protocol::Redacted;
 use orama_protocol::enroll::NodeConfig;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RecoveryRequest;
 use tokio::sync::{mpsc, oneshot};
@@ -34,7 +35,7 @@ pub enum Call {
 
 pub enum Answer {
     Accepted(Redacted),
-    Refused(String),
+    Refused(ErrorCode, String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
