@@ -143,7 +143,11 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
     if nodes(report).any(|node| node.reachable && node.phase == NodePhase::WaitingForOwner) {
         return Some("run `orama node unlock --all` for those that wait for the owner's wallet".into());
     }
-    let node = nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?;
+    // A degraded gateway reports every node as unhealthy, so there only those that it cannot reach stand out.
+    let node = match report.degraded {
+        Some(_) => nodes(report).filter(|node| !node.reachable).min_by_key(|node| node.worker)?,
+        None => nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?,
+    };
     let (id, ip) = (&node.node_id, &node.public_ip);
     if node.phase == NodePhase::Enrolling {
         let role = if node.worker { " --worker" } else { "" };
@@ -221,16 +225,16 @@ pub mod tests {
     fn a_cluster_without_quorum_is_sent_to_the_recovery_and_promises_nothing() {
         for (all, down, is_lost) in [(3, 1, false), (3, 2, true), (2, 1, true), (6, 2, false), (6, 3, true)] {
             let mut report = report(all, down, 5);
+            // A degraded gateway marks its report in this way. The dead nodes need not be the first.
             report.degraded = Some("no leader".into());
+            report.nodes.iter_mut().for_each(|node| node.healthy = false);
+            report.nodes.reverse();
             assert_eq!(
                 step_for_unhealthy(&report).unwrap().contains("cluster recover"),
                 is_lost,
                 "{down} of {all}"
             );
-            assert_eq!(
-                verdict(&report),
-                format!("DEGRADED: no leader; {} of {all} nodes healthy", all - down)
-            );
+            assert_eq!(verdict(&report), format!("DEGRADED: no leader; 0 of {all} nodes healthy"));
         }
     }
 

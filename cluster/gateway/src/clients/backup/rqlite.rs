@@ -90,8 +90,10 @@ impl Database {
         let settle = |node: &Endpoint| {
             let node = node.with_patience(LONG_PATIENCE);
             node.call("GET", "/readyz?sync&timeout=10m")?.text()?;
-            // Refused if one is under way, which serves as well.
-            drop(node.call("POST", "/snapshot"));
+            // rqlite also refuses while another snapshot is under way, so the replica still counts as settled.
+            if let Err(error) = node.call("POST", "/snapshot").and_then(|response| response.text()) {
+                tracing::warn!(%error, "a replica took no snapshot after the restore, and may keep the old data until its next");
+            }
             Ok::<_, Error>(())
         };
         self.0.iter().filter(|node| settle(node).is_ok()).count()
