@@ -26,7 +26,7 @@ mod stop;
 
 pub use aside::follow_data_commands;
 use order::Node;
-pub(crate) use stop::stop_all;
+pub(crate) use stop::{drain, stop_all};
 
 crate::facts::claim_publisher!(Services);
 
@@ -394,7 +394,7 @@ impl Handler<StopAll> for ServicesActor {
             (Arc::clone(&self.roster), Arc::clone(&self.links), self.to.facts.clone());
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
         let stop = async move {
-            let _draining = stop::drain(&facts).await;
+            let _draining = drain(&facts).await;
             stop_all(&roster, &links, &facts, &message.why, || starts.get() != before).await;
         };
         let going_down = self.to.facts.going_down();

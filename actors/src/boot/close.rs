@@ -7,7 +7,7 @@ use crate::services::{ServicesActor, StopAll};
 use crate::supervise::{Link, unless_gone};
 use crate::unlock::{Close, UnlockActor};
 
-/// Waits until every service has stopped. The only time limit is each service's own grace.
+/// Waits until every service has stopped. That takes at most the drain and each service's own grace.
 pub async fn stop_services(services: &Link<ServicesActor>, facts: &Facts, why: &str) {
     if let Err(error) = unless_gone(|| services.ask(StopAll { why: why.into() })).await {
         tracing::error!("stopping the services without their supervisor: {error}");

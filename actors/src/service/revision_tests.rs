@@ -383,6 +383,7 @@ async fn a_killed_worker_raises_an_alarm_and_a_node_that_goes_down_tells_its_pee
 
 #[actix::test]
 async fn a_node_with_a_public_name_sends_visitors_elsewhere_before_it_stops_any_service() {
+    use futures_util::FutureExt as _;
     use orama_protocol::update::Serving;
     let public = format!("{APP}tls = {{ names = ['app.example.com'], port = 8443 }}\n");
     let node = cluster(1, &public, SHORT).await.remove(0);
@@ -391,12 +392,13 @@ async fn a_node_with_a_public_name_sends_visitors_elsewhere_before_it_stops_any_
     until("a ready service", || serving() == Serving::Ready).await;
     let before = pids();
 
-    let start_again = async {
-        until("the drain", || serving() == Serving::Down).await;
-        node.house.start().await;
-    };
-    futures_util::future::join(node.house.stop_all(), start_again).await;
-    assert_eq!((serving(), pids()), (Serving::Ready, before), "a start during the drain cancels the stop");
+    let mut drain = Box::pin(crate::services::drain(node.facts()));
+    assert!(drain.as_mut().now_or_never().is_none());
+    assert_eq!(serving(), Serving::Down);
+    drop(drain);
+
+    futures_util::future::join(node.house.stop_all(), node.house.start()).await;
+    assert_eq!((serving(), pids()), (Serving::Ready, before), "a start cancels the stop and its drain");
 
     let began = std::time::Instant::now();
     node.house.stop_all().await;

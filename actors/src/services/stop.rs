@@ -20,7 +20,7 @@ const DRAIN_TIME: Duration = Duration::from_secs(5);
 /// Gives visitors time to finish, if a service with a public name runs here. Many programs exit at their stop signal
 /// without waiting for requests, and most of these come through other nodes' gateways.
 /// New visitors go elsewhere for as long as the result is kept.
-pub(super) async fn drain(facts: &Facts) -> Option<Draining> {
+pub(crate) async fn drain(facts: &Facts) -> Option<Draining> {
     let is_public = |name: &str| facts.policy(name).is_some_and(|policy| policy.tls().is_some());
     if !facts
         .services()

@@ -2,7 +2,7 @@
 //! connection, so a client follows a failover by connecting again.
 
 mod backlog;
-mod tunnel;
+mod carry;
 
 use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::thread;
@@ -12,7 +12,7 @@ use clap::Args;
 use orama_protocol::services::{ConnectRequest, Connected};
 use serde_json::json;
 
-use self::tunnel::Tunnel;
+use self::carry::Tunnel;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
@@ -123,7 +123,7 @@ fn forward(gateway: &Gateway, request: &ConnectRequest, client: &TcpStream) -> R
             Err(error @ CallError::Untrusted(..)) => {
                 let why = orama_failure::chain(&error);
                 return Err(format!(
-                    "{why}; after a rotation of the cluster secret, start this command again"
+                    "{why}; after a rotation of the cluster secret, run `orama login` and start this command again"
                 ));
             }
             opened => break opened.map_err(|error| refused(request, error).what().to_owned())?,

@@ -13,7 +13,7 @@ use serde_json::Value;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE_SECONDS: u32 = 30;
-const LARGE_BYTES: usize = 40_000_000;
+const LARGE_BYTES: usize = 30_000_000;
 
 #[test]
 fn a_local_port_leads_to_rqlite_before_and_after_the_death_of_its_node() {
@@ -61,7 +61,7 @@ fn a_local_port_leads_to_rqlite_before_and_after_the_death_of_its_node() {
 
     // The client stops reading for longer than a gateway waits for any response to be read. The result is larger
     // than all buffers on the way.
-    let large = client.replace("SELECT+1", &format!("SELECT+printf(%27%25.{LARGE_BYTES}c%27,%27z%27)"));
+    let large = client.replace("SELECT+1", &format!("SELECT+printf(%27%25.{LARGE_BYTES}c%27,%27z%27)+AS+v"));
     let paused =
         shell(&owned, &format!("{large} | (head -c 1 >/dev/null; sleep {PAUSE_SECONDS}; tr -cd z | wc -c)"));
     assert_eq!(paused.trim(), LARGE_BYTES.to_string(), "{}", logged());

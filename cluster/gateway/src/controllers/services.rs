@@ -72,7 +72,23 @@ pub struct Instance {
 enum Health {
     Unknown,
     Unreachable,
-    Answers(BTreeMap<String, Serving>),
+    Answers(Readiness),
+    /// The node is alive, but its agent has stopped answering. This is what it said last.
+    Silent(Readiness),
+}
+
+type Readiness = BTreeMap<String, Serving>;
+
+impl Health {
+    /// Returns whether the service was reported ready, by an agent that is now silent or by one that is not.
+    fn is_ready(&self, service: &str, is_silent: bool) -> bool {
+        match (self, is_silent) {
+            (Self::Answers(said), false) | (Self::Silent(said), true) => {
+                said.get(service) == Some(&Serving::Ready)
+            }
+            _ => false,
+        }
+    }
 }
 
 struct Probe {
@@ -158,10 +174,18 @@ impl Services {
             return Err(OpenError::Nowhere);
         }
         let search = async {
-            for node in listing.nodes.iter().take(INSTANCES_MAX) {
-                let address = SocketAddrV4::new(*node, port);
-                if let Some(instance) = self.open_at(service, address, buffer_bytes(*node)).await {
-                    return Some(instance);
+            // A node whose agent is silent may be hung, with only its kernel answering, so it comes last.
+            for is_silent in [false, true] {
+                for node in listing.nodes.iter().take(INSTANCES_MAX) {
+                    let mut health = self.watch(*node);
+                    let known = health.wait_for(|it| *it != Health::Unknown).await;
+                    if !known.is_ok_and(|it| it.is_ready(service, is_silent)) {
+                        continue;
+                    }
+                    let address = SocketAddrV4::new(*node, port);
+                    if let Some(instance) = self.open_at(address, health, buffer_bytes(*node)).await {
+                        return Some(instance);
+                    }
                 }
             }
             None
@@ -170,18 +194,11 @@ impl Services {
     }
 
     async fn open_at(
-        self: &Arc<Self>,
-        service: &str,
+        &self,
         address: SocketAddrV4,
+        mut health: watch::Receiver<Health>,
         buffer_bytes: Option<u32>,
     ) -> Option<Instance> {
-        let mut health = self.watch(*address.ip());
-        let is_ready = health.wait_for(|it| !matches!(it, Health::Unknown)).await.is_ok_and(
-            |it| matches!(&*it, Health::Answers(services) if services.get(service) == Some(&Serving::Ready)),
-        );
-        if !is_ready {
-            return None;
-        }
         let connecting = transport::connect_buffered(self.own, address, buffer_bytes);
         let stream = timeout(CONNECT_LIMIT, connecting).await.ok()?.ok()?;
         let lost = async move {
@@ -221,21 +238,31 @@ impl Services {
     }
 
     async fn probe(self: Arc<Self>, node: Ipv4Addr) {
-        let (client, mut answered) = (transport::client(self.own, READINESS.timeout), None::<Instant>);
+        let (client, mut answered) =
+            (transport::client(self.own, READINESS.timeout), None::<(Instant, Readiness)>);
         let url = format!("http://{node}:{RELEASE_PORT}{}", READINESS.path);
         loop {
             let ask = async {
                 let mut response = client.get(url.as_str()).force_close().send().await.ok()?;
                 let body = response.body().limit(READINESS.reply_limit_bytes).await.ok()?;
-                serde_json::from_slice::<BTreeMap<String, Serving>>(&body).ok()
+                serde_json::from_slice::<Readiness>(&body).ok()
             };
-            let answer = timeout(READINESS.timeout, ask).await.ok().flatten();
-            answered = answer.as_ref().map(|_| orama_runtime::now()).or(answered);
-            // This node is not dead while the gateway runs on it. Its agent is silent only if it is overloaded.
-            let is_dead = answered.is_none_or(|at| {
-                node != self.own && orama_runtime::elapsed(at) >= DEAD_AFTER && !self.has_recent_traffic(node)
-            });
-            if !self.publish(node, answer.map(Health::Answers).or(is_dead.then_some(Health::Unreachable))) {
+            let news = match (timeout(READINESS.timeout, ask).await.ok().flatten(), &answered) {
+                (Some(said), _) => {
+                    answered = Some((orama_runtime::now(), said.clone()));
+                    Some(Health::Answers(said))
+                }
+                (None, Some((at, _))) if orama_runtime::elapsed(*at) < DEAD_AFTER => None,
+                // This node is not dead while the gateway runs on it.
+                (None, Some((_, said))) if node == self.own || self.has_recent_traffic(node) => {
+                    Some(Health::Silent(said.clone()))
+                }
+                (None, _) => {
+                    answered = None;
+                    Some(Health::Unreachable)
+                }
+            };
+            if !self.publish(node, news) {
                 return;
             }
             sleep(PROBE_EVERY).await;

@@ -197,6 +197,9 @@ async fn a_node_whose_agent_is_silent_keeps_its_visitors_while_any_of_them_has_t
     idle.write_u8(7).await.unwrap();
     idle.read_exact(&mut vec![0; hello(NAME).len() + 1]).await.unwrap();
     assert_eq!(visit(&gateway).await.unwrap().0, 2);
+    let _answering = instance(&gateway, 4).await;
+    list(&gateway, json!({ "app": listing(&gateway, &[2, 4]) }));
+    assert_eq!(visit(&gateway).await.unwrap().0, 4, "a silent node is tried last");
     assert!(is_closed(busy).await, "without traffic the node counts as dead");
 }
 

@@ -88,8 +88,6 @@ async fn a_connection_with_a_window_sends_only_heartbeats_until_more_is_delivere
     let Frame::Begin(connected) = next_frame().await else { panic!("no first frame") };
     let Connected { id, window_bytes, .. } = serde_json::from_str(&connected).unwrap();
     assert_eq!(window_bytes, Some(WINDOW as u64));
-    let input = gateway.client.put(gateway.url(&format!("{CONNECT_INPUT_PATH}?id={id}"))).bearer_auth(&ada);
-    assert_eq!(input.send_body(vec![b'x'; 3 * WINDOW]).await.unwrap().status(), 200);
 
     // This reads until the count is reached, and then until a heartbeat shows that no more data was ready.
     let mut received = 0;
@@ -106,11 +104,14 @@ async fn a_connection_with_a_window_sends_only_heartbeats_until_more_is_delivere
     };
     let heartbeat = || Frame::Progress(WINDOW_FULL.into());
     assert_eq!(report(&gateway.admin_key, u64::MAX).await, 404, "another operator's report");
-    assert_eq!(receive_exactly(WINDOW).await, (WINDOW, heartbeat()));
     for bytes in [600, 500] {
         assert_eq!(report(&ada, bytes).await, 200);
     }
+    let input = gateway.client.put(gateway.url(&format!("{CONNECT_INPUT_PATH}?id={id}"))).bearer_auth(&ada);
+    assert_eq!(input.send_body(vec![b'x'; 3 * WINDOW]).await.unwrap().status(), 200);
     assert_eq!(receive_exactly(WINDOW + 600).await, (WINDOW + 600, heartbeat()));
+    assert_eq!(report(&ada, 700).await, 200);
+    assert_eq!(receive_exactly(WINDOW + 700).await, (WINDOW + 700, heartbeat()));
     assert_eq!(report(&ada, u64::MAX).await, 200);
     assert_eq!(receive_exactly(usize::MAX).await, (3 * WINDOW + 1, Frame::Done(b"{}".to_vec())));
     assert!(!gateway.get(AUDIT_PATH).await.1.to_string().contains(CONNECT_DELIVERED_PATH));
