@@ -11,7 +11,6 @@ use orama_config::statement::{Authority, body, draft};
 use orama_mesh::PrivateKey;
 use orama_protocol::Redacted;
 use orama_protocol::backup::BackupKey;
-use orama_protocol::errors::ErrorCode;
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotate::{
     REPLACED_MAX, ROTATION_PATH, RotationNode, RotationReply, RotationRequest, RotationState,

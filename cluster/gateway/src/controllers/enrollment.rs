@@ -46,7 +46,7 @@ pub struct Enrollment {
     /// Of the public listener.
     connections: Arc<Connections>,
     membership_changed: Wake,
-    waiting: Arc<WaitingNodes>,
+    pub(crate) waiting: Arc<WaitingNodes>,
     places: Places,
     recovery: RecoveryDesk,
     /// By the digest of the token.

@@ -7,7 +7,8 @@ use futures_util::future::join;
 use orama_gateway::registry::{Handover, NodeKey};
 use orama_gateway::token;
 use orama_protocol::Redacted;
-use orama_protocol::enroll::{GatewayMessage, NodeMessage};
+use orama_protocol::enroll::{GatewayMessage, NodeFrame, NodeMessage};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::finalize::Finalization;
 use orama_protocol::mesh_control::MeshPeer;
 use orama_protocol::rotation::Rotation;
@@ -371,6 +372,13 @@ async fn a_node_that_refuses_keeps_waiting_and_the_invite_stays_good() {
     assert!(body["error"].as_str().unwrap().ends_with("peer 3 has no key"), "{body}");
     assert_usable(&gateway, &invite);
     assert!(gateway.mesh.peers().is_empty());
+    let coded = async {
+        node.configured().await;
+        let frame = NodeFrame::refused(ErrorCode::ClockMismatch, "any words".into());
+        node.frame(Message::Text(json!(frame).to_string().into())).await;
+    };
+    let ((_, body), ()) = join(gateway.enroll(CODE, &invite, "203.0.113.7"), coded).await;
+    assert_eq!(body["code"], "clock_mismatch", "{body}");
     // Same socket, same invite, same address.
     let ((status, body), ()) = join(gateway.enroll(CODE, &invite, "203.0.113.7"), node.accept()).await;
     assert_eq!(status, 200, "{body}");

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use actix_ws::{AggregatedMessage, CloseCode, CloseReason, MessageStream, Session};
 use orama_protocol::enroll::{GatewayMessage, NodeFrame};
-use orama_protocol::errors::ErrorCode;
 use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RECOVERY_ANSWER_LIMIT_BYTES;
 use orama_wallet::invite::InviteSignature;
@@ -55,8 +54,6 @@ struct Conversation {
     calls: mpsc::Sender<Call>,
     /// The attempt that waits for the node's word.
     answer: Option<oneshot::Sender<Answer>>,
-    /// The code of the last frame, if that was a refusal. The state machine passes on only the reason.
-    refusal: Option<ErrorCode>,
     registered: Option<Registered>,
 }
 
@@ -93,7 +90,6 @@ pub(crate) async fn serve_machine(
         heard: Instant::now(),
         calls,
         answer: None,
-        refusal: None,
         registered: None,
     };
     conversation.run(messages, incoming, session).await;
@@ -162,7 +158,9 @@ impl Conversation {
         match message {
             AggregatedMessage::Text(text) => match serde_json::from_str::<NodeFrame>(&text) {
                 Ok(frame) => {
-                    self.refusal = frame.refusal();
+                    if let Some(code) = frame.refusal() {
+                        self.seat.note_refusal(code);
+                    }
                     self.advance(Event::Said(frame.message)).await
                 }
                 Err(_) => Err((CloseCode::Invalid, "malformed message")),
@@ -234,12 +232,7 @@ impl Conversation {
                     }
                     Action::Send(message) => self.send(&message).await?,
                     Action::Accepted(token) => self.answer(Answer::Accepted(token)),
-                    Action::Refused(reason) => {
-                        self.answer(Answer::Refused(
-                            self.refusal.unwrap_or(ErrorCode::EnrollmentRefused),
-                            reason,
-                        ));
-                    }
+                    Action::Refused(reason) => self.answer(Answer::Refused(reason)),
                     Action::Step(text) => self.record_step(text).await,
                     Action::KeepRecovery(answer) => self.keep_recovery(answer).await?,
                     Action::Provisioned => self.provisioned().await,

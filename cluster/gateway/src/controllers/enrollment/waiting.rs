@@ -35,7 +35,7 @@ pub enum Call {
 
 pub enum Answer {
     Accepted(Redacted),
-    Refused(ErrorCode, String),
+    Refused(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +63,8 @@ struct Entry {
     introduction: Introduction,
     calls: mpsc::Sender<Call>,
     claimed: bool,
+    /// The code of the node's last refusal. The released [`Answer::Refused`] has room only for the reason.
+    refusal: Option<ErrorCode>,
 }
 
 impl WaitingNodes {
@@ -107,6 +109,11 @@ impl WaitingNodes {
             .map(|entry| (entry.introduction.wireguard_public_key.clone(), entry.credential.clone()))
     }
 
+    /// Returns why the node that waits with this registration code refused its last configuration.
+    pub(crate) fn refusal_of(&self, code: &str) -> Option<ErrorCode> {
+        self.lock().codes.get(code)?.refusal
+    }
+
     /// Chooses an address that no other attempt holds, and holds it until the answer is dropped.
     pub fn hold_address(
         self: &Arc<Self>,
@@ -147,10 +154,18 @@ impl Seat {
             introduction,
             calls,
             claimed: false,
+            refusal: None,
         };
         inner.codes.insert(code.clone(), entry);
         self.code = Some(code);
         Ok(())
+    }
+
+    pub(super) fn note_refusal(&self, refusal: ErrorCode) {
+        let mut inner = self.nodes.lock();
+        if let Some(entry) = self.code.as_ref().and_then(|code| inner.codes.get_mut(code)) {
+            entry.refusal = Some(refusal);
+        }
     }
 
     /// Takes the code off the list: the node is not waiting any more.
