@@ -143,25 +143,16 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
     if nodes(report).any(|node| node.reachable && node.phase == NodePhase::WaitingForOwner) {
         return Some("run `orama node unlock --all` for those that wait for the owner's wallet".into());
     }
-    // A degraded gateway reports every node as unhealthy, so there only those that it cannot reach stand out.
-    let node = match report.degraded {
-        Some(_) => nodes(report).filter(|node| !node.reachable).min_by_key(|node| node.worker)?,
-        None => nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?,
-    };
+    if report.degraded.is_some() {
+        return step_for_degraded(report);
+    }
+    let node = nodes(report).find(|node| !is_well(node)).filter(|node| !node.reachable)?;
     let (id, ip) = (&node.node_id, &node.public_ip);
     if node.phase == NodePhase::Enrolling {
         let role = if node.worker { " --worker" } else { "" };
         return Some(format!(
             "{id} is being enrolled; if that was interrupted, whoever began it must repeat their own command, \
              such as `orama node enroll --node-ip {ip}{role}`; if the machine has rebooted since, see docs/operate/add-node.md"
-        ));
-    }
-    let control_plane = || nodes(report).filter(|node| !node.worker);
-    let unreachable = control_plane().filter(|node| !node.reachable).count();
-    if report.degraded.is_some() && 2 * unreachable >= control_plane().count().min(VOTERS) {
-        return Some(format!(
-            "check at their providers that the unreachable nodes are on, {id} at {ip}; if they are permanently lost, run \
-             `orama cluster recover`; see docs/runbooks/quorum-lost.md"
         ));
     }
     if let Some(new) = successor(report, node) {
@@ -174,6 +165,20 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
         "check at its provider that {id} is on, at {ip}; if it is permanently lost, run `orama node leave {id} --force`; see \
          docs/runbooks/node-unreachable.md"
     ))
+}
+
+/// A degraded gateway reports every node as unhealthy and removes none, so only unreachable voters matter.
+fn step_for_degraded(report: &FleetReport) -> Option<String> {
+    let control_plane = || nodes(report).filter(|node| !node.worker && node.phase != NodePhase::Enrolling);
+    let unreachable = Vec::from_iter(control_plane().filter(|node| !node.reachable));
+    let NodeReport { node_id: id, public_ip: ip, .. } = unreachable.first()?;
+    let check = format!("check at their providers that the unreachable nodes are on, {id} at {ip}");
+    Some(match 2 * unreachable.len() >= control_plane().count().min(VOTERS) {
+        true => format!(
+            "{check}; if they are permanently lost, run `orama cluster recover`; see docs/runbooks/quorum-lost.md"
+        ),
+        false => format!("{check}; see docs/runbooks/node-unreachable.md"),
+    })
 }
 
 #[cfg(test)]
@@ -229,9 +234,10 @@ pub mod tests {
             report.degraded = Some("no leader".into());
             report.nodes.iter_mut().for_each(|node| node.healthy = false);
             report.nodes.reverse();
+            let next = step_for_unhealthy(&report).unwrap();
             assert_eq!(
-                step_for_unhealthy(&report).unwrap().contains("cluster recover"),
-                is_lost,
+                (next.contains("cluster recover"), next.contains("--force")),
+                (is_lost, false),
                 "{down} of {all}"
             );
             assert_eq!(verdict(&report), format!("DEGRADED: no leader; 0 of {all} nodes healthy"));
