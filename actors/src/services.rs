@@ -394,8 +394,9 @@ impl Handler<StopAll> for ServicesActor {
             (Arc::clone(&self.roster), Arc::clone(&self.links), self.to.facts.clone());
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
         let stop = async move {
-            let _draining = drain(&facts).await;
-            stop_all(&roster, &links, &facts, &message.why, || starts.get() != before).await;
+            let is_cancelled = || starts.get() != before;
+            let _draining = drain(&facts, is_cancelled).await;
+            stop_all(&roster, &links, &facts, &message.why, is_cancelled).await;
         };
         let going_down = self.to.facts.going_down();
         Box::pin(stop.into_actor(self).map(|(), _, _| drop(going_down)))

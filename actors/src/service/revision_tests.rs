@@ -392,13 +392,14 @@ async fn a_node_with_a_public_name_sends_visitors_elsewhere_before_it_stops_any_
     until("a ready service", || serving() == Serving::Ready).await;
     let before = pids();
 
-    let mut drain = Box::pin(crate::services::drain(node.facts()));
+    let mut drain = Box::pin(crate::services::drain(node.facts(), || false));
     assert!(drain.as_mut().now_or_never().is_none());
     assert_eq!(serving(), Serving::Down);
     drop(drain);
+    assert!(crate::services::drain(node.facts(), || true).now_or_never().is_some(), "a cancelled drain ends");
 
     futures_util::future::join(node.house.stop_all(), node.house.start()).await;
-    assert_eq!((serving(), pids()), (Serving::Ready, before), "a start cancels the stop and its drain");
+    assert_eq!((serving(), pids()), (Serving::Ready, before), "a start cancels the stop");
 
     let began = std::time::Instant::now();
     node.house.stop_all().await;

@@ -16,11 +16,12 @@ use crate::supervise::unless_gone;
 
 /// Gateways notice within a second or two that a node drains. The rest of this time is for requests under way.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
+const CHECK_CANCELLED_EVERY: Duration = Duration::from_millis(100);
 
 /// Gives visitors time to finish, if a service with a public name runs here. Many programs exit at their stop signal
 /// without waiting for requests, and most of these come through other nodes' gateways.
 /// New visitors go elsewhere for as long as the result is kept.
-pub(crate) async fn drain(facts: &Facts) -> Option<Draining> {
+pub(crate) async fn drain(facts: &Facts, is_cancelled: impl Fn() -> bool) -> Option<Draining> {
     let is_public = |name: &str| facts.policy(name).is_some_and(|policy| policy.tls().is_some());
     if !facts
         .services()
@@ -31,7 +32,10 @@ pub(crate) async fn drain(facts: &Facts) -> Option<Draining> {
     }
     let draining = facts.publish_draining(PUBLISHER);
     tracing::info!("letting visitors finish their requests for {} s", DRAIN_TIME.as_secs());
-    tokio::time::sleep(DRAIN_TIME).await;
+    let began = orama_runtime::now();
+    while orama_runtime::elapsed(began) < DRAIN_TIME && !is_cancelled() {
+        tokio::time::sleep(CHECK_CANCELLED_EVERY).await;
+    }
     Some(draining)
 }
 

@@ -8,7 +8,7 @@ mod public;
 mod traffic;
 mod visitors;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::AsFd;
@@ -80,14 +80,8 @@ enum Health {
 type Readiness = BTreeMap<String, Serving>;
 
 impl Health {
-    /// Returns whether the service was reported ready, by an agent that is now silent or by one that is not.
-    fn is_ready(&self, service: &str, is_silent: bool) -> bool {
-        match (self, is_silent) {
-            (Self::Answers(said), false) | (Self::Silent(said), true) => {
-                said.get(service) == Some(&Serving::Ready)
-            }
-            _ => false,
-        }
+    fn was_ready(&self, service: &str) -> bool {
+        matches!(self, Self::Answers(said) | Self::Silent(said) if said.get(service) == Some(&Serving::Ready))
     }
 }
 
@@ -174,18 +168,21 @@ impl Services {
             return Err(OpenError::Nowhere);
         }
         let search = async {
-            // A node whose agent is silent may be hung, with only its kernel answering, so it comes last.
-            for is_silent in [false, true] {
-                for node in listing.nodes.iter().take(INSTANCES_MAX) {
-                    let mut health = self.watch(*node);
-                    let known = health.wait_for(|it| *it != Health::Unknown).await;
-                    if !known.is_ok_and(|it| it.is_ready(service, is_silent)) {
-                        continue;
-                    }
-                    let address = SocketAddrV4::new(*node, port);
-                    if let Some(instance) = self.open_at(address, health, buffer_bytes(*node)).await {
-                        return Some(instance);
-                    }
+            let mut nodes =
+                VecDeque::from_iter(listing.nodes.iter().take(INSTANCES_MAX).map(|node| (*node, false)));
+            while let Some((node, is_deferred)) = nodes.pop_front() {
+                let mut health = self.watch(node);
+                let known = health.wait_for(|it| *it != Health::Unknown).await.ok();
+                let (was_ready, is_silent) = known
+                    .map_or((false, false), |it| (it.was_ready(service), matches!(*it, Health::Silent(_))));
+                // A node whose agent is silent may be hung, with only its kernel answering, so it comes last.
+                if is_silent && !is_deferred {
+                    nodes.push_back((node, true));
+                } else if was_ready
+                    && let Some(instance) =
+                        self.open_at(SocketAddrV4::new(node, port), health, buffer_bytes(node)).await
+                {
+                    return Some(instance);
                 }
             }
             None
