@@ -41,8 +41,8 @@ const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
 /// For all of them.
 const SEARCH_LIMIT: Duration = Duration::from_secs(5);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
-/// A dead node closes nothing, so its connections are cut when neither its agent nor any of them has been heard
-/// for this long.
+/// A node counts as dead when for this long its agent has not answered and its connections have received nothing.
+/// The gateway then closes those connections, since a dead node cannot.
 const DEAD_AFTER: Duration = Duration::from_secs(5);
 /// A node without connections is probed for this long.
 const PROBE_FOR: Duration = Duration::from_secs(60);
