@@ -17,8 +17,8 @@ pub const CONNECT_DELIVERED_PATH: &str = "/v1/service/connect/delivered";
 /// With this header on [`CONNECT_PATH`], the gateway sends at most so many of the service's bytes beyond those
 /// that were reported as delivered. It is not a field, since release 0.4 refuses fields that it does not know.
 pub const CONNECT_WINDOW_HEADER: &str = "orama-window-bytes";
-/// The text of a heartbeat while the gateway waits for [`Delivered`]. Any other heartbeat is empty.
-pub const WINDOW_FULL: &str = "the window is full";
+/// The code in a heartbeat while the gateway waits for [`Delivered`]. Any other heartbeat is empty.
+pub const WINDOW_FULL: &str = "window_full";
 
 /// By the name of the service. It is derived from the release, the settings and the member list.
 pub type Directory = BTreeMap<String, Listing>;
