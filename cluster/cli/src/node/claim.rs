@@ -28,8 +28,8 @@ pub fn front_page(
         Err(CallError::Status { status: UNCLAIMED_STATUS, .. }) => {}
         answer => return Ok(answer),
     }
-    let doing = format!("cannot give the node at {ip} an owner");
-    let code = args.console_code.clone().map_or_else(|| ask(ip, &doing), Ok)?;
+    let doing = failing(ip);
+    let code = args.console_code.clone().map_or_else(|| ask_for_code(ip), Ok)?;
     let owner = owner()?;
     client.post(CLAIM_PATH, &Claim::new(owner.to_string(), &code)).map_err(|error| match error {
         CallError::Status { status: 401, .. } => {
@@ -48,9 +48,14 @@ pub fn front_page(
     }
 }
 
-fn ask(ip: Ipv4Addr, doing: &str) -> Result<String, Failure> {
+fn failing(ip: Ipv4Addr) -> String {
+    format!("cannot give the node at {ip} an owner")
+}
+
+/// Prompts for the code on the node's console, and fails without a terminal.
+pub(super) fn ask_for_code(ip: Ipv4Addr) -> Result<String, Failure> {
     let refuse = |why: &str| {
-        Failure::new(Exit::Usage, format!("{doing}: {why}")).next(
+        Failure::new(Exit::Usage, format!("{}: {why}", failing(ip))).next(
             "enroll this address alone and pass the code on its console with --console-code, or flash an image from `orama image customize IMAGE --owner ADDRESS`",
         )
     };

@@ -17,7 +17,7 @@ use serde_json::json;
 use self::plan::{Plan, Start};
 use super::enroll::{self, Cluster};
 use super::genesis::GenesisArgs;
-use super::{EnrollArgs, LeaveArgs, Machine, label, leave};
+use super::{EnrollArgs, LeaveArgs, Machine, claim, label, leave};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
@@ -62,15 +62,24 @@ pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Resu
             .next("create one with `orama login`, or with `orama env add NAME URL`")
     })?;
     let report = report(args, &gateway)?;
+    let mut console_code = args.console_code.clone();
     let (plan, question) = match plan::start(&args.node, &report, Plan::saved(&environment)?)? {
         Start::Dead(old) => {
-            let successor = enrolled_successor(args, old, &report)?;
+            let successor = match examine_machine(args, old, &report)? {
+                Successor::Enrolled(node) => Some(node),
+                Successor::Unowned if console_code.is_none() => {
+                    console_code = Some(claim::ask_for_code(args.node_ip.ip)?);
+                    None
+                }
+                Successor::Unowned | Successor::Waiting => None,
+            };
             (Plan::new(old, successor, &report)?, Some(question(args, old, successor)))
         }
         Start::Resume(plan) => (plan, None),
     };
     let is_resumed = question.is_none();
-    let (enroll_args, opened, step) = (args.for_enroll(plan.worker), OnceCell::new(), output.for_step());
+    let (enroll_args, opened, step) =
+        (args.for_enroll(plan.worker, console_code), OnceCell::new(), output.for_step());
     // A wrong password ends the command here, before anything is removed.
     let mut cluster = Cluster::connect(&enroll_args, connection, &opened)?;
     let old = &plan.node_id;
@@ -114,23 +123,33 @@ fn report(args: &ReplaceArgs, gateway: &Gateway) -> Result<FleetReport, Failure>
     })
 }
 
-/// `None` if the machine waits to be enrolled. A reflashed one may have been enrolled at its old address already.
-fn enrolled_successor<'a>(
+/// The state of the machine that replaces the node.
+enum Successor<'a> {
+    /// It waits to be enrolled, and needs its console code for that.
+    Unowned,
+    /// It waits to be enrolled.
+    Waiting,
+    /// It was reflashed, and has been enrolled at its old address already.
+    Enrolled(&'a NodeReport),
+}
+
+fn examine_machine<'a>(
     args: &ReplaceArgs,
     old: &NodeReport,
     report: &'a FleetReport,
-) -> Result<Option<&'a NodeReport>, Failure> {
+) -> Result<Successor<'a>, Failure> {
     let (ip, port) = (args.node_ip.ip, args.node_port);
     let page = NodeClient::enrollment_port(ip, port)?.get("/");
     let error = match page.and_then(|body| gateway::decode::<RegistrationCode>("/", &body)) {
-        Ok(_) | Err(CallError::Status { status: UNCLAIMED_STATUS, .. }) => return Ok(None),
+        Ok(_) => return Ok(Successor::Waiting),
+        Err(CallError::Status { status: UNCLAIMED_STATUS, .. }) => return Ok(Successor::Unowned),
         Err(error) => error,
     };
     let is_closed =
         port == ENROLL_PORT && matches!(error, CallError::Unreachable(..) | CallError::Timeout(_));
     let doing = format!("cannot replace {}", printable(&old.node_id, 64));
     match fleet::successor(report, old).filter(|new| is_closed && new.public_ip == ip.to_string()) {
-        Some(new) => check_role(new, old.worker, &old.node_id).map(|()| Some(new)),
+        Some(new) => check_role(new, old.worker, &old.node_id).map(|()| Successor::Enrolled(new)),
         None => Err(error.into_failure(&format!("{doing}: no machine waits to be enrolled at {ip}")).next(
             format!("flash and start the machine, and open TCP port {port} to it; nothing was changed"),
         )),
@@ -206,14 +225,14 @@ impl ReplaceArgs {
         }
     }
 
-    fn for_enroll(&self, worker: bool) -> EnrollArgs {
+    fn for_enroll(&self, worker: bool, console_code: Option<String>) -> EnrollArgs {
         EnrollArgs {
             node_ip: vec![self.node_ip],
             token: None,
             token_file: None,
             node_port: self.node_port,
             code: None,
-            console_code: self.console_code.clone(),
+            console_code,
             no_wait: false,
             wait: self.wait,
             recovery: None,

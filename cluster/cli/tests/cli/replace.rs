@@ -1,5 +1,6 @@
 //! `orama node replace`: what it checks before it removes anything. The scenario `replace` has real nodes.
 
+use orama_protocol::claim::UNCLAIMED_STATUS;
 use serde_json::json;
 
 use crate::support::{FakeGateway, Orama, closed_port, error, ok};
@@ -19,6 +20,7 @@ fn nothing_is_removed_without_a_dead_node_a_waiting_machine_and_a_confirmation()
         _ => error(409, "not now"),
     });
     let machine = FakeGateway::answering(ok(r#"{"code":"7K3M9QXZ","expires":""}"#));
+    let unowned = FakeGateway::answering(error(UNCLAIMED_STATUS, "this node has no owner"));
     let orama = Orama::new();
     assert_eq!(orama.run(&["env", "add", "a", &gateway.url(), "--api-key-file", "api.key"], "").code, 0);
     let replace = |node: &str, port: u16, more: &[&str]| {
@@ -30,6 +32,7 @@ fn nothing_is_removed_without_a_dead_node_a_waiting_machine_and_a_confirmation()
         ("10.0.0.2", open, &["--yes"][..], 1, "is running"),
         ("10.0.0.9", open, &["--yes"], 5, "no such node"),
         ("10.0.0.3", closed_port(), &["--yes"], 3, "no machine waits"),
+        ("10.0.0.3", unowned.address.port(), &["--yes"], 2, "its console code is needed"),
         ("10.0.0.3", open, &[], 2, "not confirmed"),
     ] {
         let ran = replace(node, port, more);
