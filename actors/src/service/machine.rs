@@ -103,6 +103,8 @@ pub struct State {
     pub(super) is_retrying: bool,
     /// Whether to start the service again once it has stopped.
     again: bool,
+    /// Whether the current stop has outlasted its grace period.
+    was_killed: bool,
     /// The number of the current timer. Incrementing it cancels the timer, since other numbers are ignored.
     timer: u64,
     running_since: Option<Duration>,
@@ -125,6 +127,7 @@ impl Default for State {
             failures: 0,
             is_retrying: false,
             again: false,
+            was_killed: false,
             timer: 0,
             running_since: None,
             job: None,

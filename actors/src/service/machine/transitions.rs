@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use super::{Action, JITTER_PERCENT, Phase, Rules, State};
 
-/// The text added to the reason when a service is still running after its stop signal and grace period.
-const KILLED_REASON: &str = "it had to be killed";
 /// A service that was given up counts as recovered once it has run for this long, or for its restart window
 /// if that is shorter.
 const RECOVERED_AFTER: Duration = Duration::from_secs(60);
@@ -168,6 +166,7 @@ impl State {
 
     pub(super) fn stopped(&mut self, rules: &Rules) -> Vec<Action> {
         let mut actions = vec![Action::KillAll];
+        self.was_killed = false;
         if self.again {
             self.restarts = self.restarts.saturating_add(1);
             self.restart_cause = self.reason.clone();
@@ -197,9 +196,9 @@ impl State {
             Phase::Stopping => {
                 // Repeat the kill after each grace period, so that a kill without effect, or a child that
                 // cannot be reaped yet, does not leave the service in `Stopping` for ever.
-                if !self.reason.ends_with(KILLED_REASON) {
-                    self.reason
-                        .push_str(&format!("; after {} s {KILLED_REASON}", rules.stop_grace.as_secs_f64()));
+                if !std::mem::replace(&mut self.was_killed, true) {
+                    self.reason +=
+                        &format!("; after {} s it had to be killed", rules.stop_grace.as_secs_f64());
                 }
                 vec![Action::KillAll, self.set_timer(rules.stop_grace)]
             }

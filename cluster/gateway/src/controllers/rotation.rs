@@ -28,7 +28,8 @@ use tokio::sync::Notify;
 
 pub use self::reseal::Epochs;
 use super::named_alarms::NamedAlarms;
-use super::statements::{LOCKED, Statements, UNREACHABLE, call, post};
+use super::statements::Statements;
+use super::statements::call::{CallFailed, call, post};
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::clock::now;
@@ -94,7 +95,7 @@ impl Rotations {
             let path = path.as_deref().or(shown.behind.then_some(AGENT_STATEMENTS_PATH))?;
             match call(agents, node, Ask::Get(path)).await {
                 Ok(body) => shown.key = serde_json::from_slice(&body).ok(),
-                Err(why) if is_absent(&why) => shown.absent = true,
+                Err(why) if why.is_absent() => shown.absent = true,
                 Err(why) => return Some(format!("{}: {why}", node.node_id)),
             }
             None
@@ -316,17 +317,13 @@ fn grantees<'a>(
     current.filter_map(|node| Some((node, request.grants.iter().find(|it| it.node_id == node.node_id)?)))
 }
 
-fn is_absent(why: &str) -> bool {
-    [UNREACHABLE, LOCKED].contains(&why)
-}
-
 /// The node to commit at. Nodes that are up must all have stored the secret, or they would drop out of their Raft groups.
-fn choose(given: Vec<(&Node, Result<(), String>)>) -> Result<&Node, String> {
+fn choose(given: Vec<(&Node, Result<(), CallFailed>)>) -> Result<&Node, String> {
     let (mut prepared, count) = (Vec::new(), given.len());
     for (node, outcome) in given {
         match outcome {
             Ok(()) => prepared.push(node),
-            Err(why) if is_absent(&why) => {}
+            Err(why) if why.is_absent() => {}
             Err(why) => return Err(format!("{} cannot store the new secret: {why}", node.node_id)),
         }
     }

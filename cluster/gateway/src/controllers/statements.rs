@@ -2,6 +2,7 @@
 //! It also learns those that the nodes got while no gateway ran. Nodes verify for themselves; verifying here keeps the
 //! registry from recording what they would refuse.
 
+pub(super) mod call;
 mod finalize;
 pub mod succession;
 
@@ -9,35 +10,26 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use futures_util::future::join_all;
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, Refusal, Taken};
-use orama_protocol::ErrorBody;
 use orama_protocol::signing::{AGENT_SIGNING_PATH, Signing};
 use orama_protocol::statement::{
-    AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, Delivery, NodeStatements,
-    OwnerStatement, Receipt,
+    AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, Delivery, OwnerStatement,
+    Receipt,
 };
 use orama_wallet::{Address, PublicKey};
-use serde::Serialize;
 use tokio::sync::Notify;
 
+use self::call::{CallFailed, post, report};
 use crate::authority::Authority as Admitter;
-use crate::clients::agents::{Agents, Ask};
+use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
 use crate::config::ControlPlane;
 use crate::registry::{Blocking as _, Node, Registry};
 
 /// Between two rounds: a node that comes back has its settings within this time.
 const AGAIN: Duration = Duration::from_secs(15);
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Of what an agent says in a refusal.
-const REASON_CHARS: usize = 300;
-/// Why a node that predates statements is silent.
-pub const TOO_OLD: &str = "its release is too old for this; update it";
-pub(super) const UNREACHABLE: &str = "unreachable";
-pub(super) const LOCKED: &str = "locked or starting";
 
 #[derive(Debug, thiserror::Error)]
 pub enum SubmitError {
@@ -132,7 +124,7 @@ impl Statements {
         Ok(Signing::new(nodes.iter().zip(&answers).find_map(|(Node { node_id, .. }, answer)| match answer {
             Ok(node) if node.release.as_ref().is_some_and(|release| !release.can_roll_back) => None,
             Ok(_) => Some(format!("{node_id} may still roll back; run `orama release finalize`")),
-            Err(why) => (!is_final || why == TOO_OLD).then(|| format!("{node_id}: {why}")),
+            Err(why) => (!is_final || *why == CallFailed::TooOld).then(|| format!("{node_id}: {why}")),
         })))
     }
 
@@ -173,7 +165,7 @@ impl Statements {
                     let mut statement = statement.clone();
                     statement.secret.take_if(|_| workers.contains(&node.node_id));
                     let problem = post(agents, node, AGENT_STATEMENT_PATH, &statement).await.err();
-                    outcome = Some(problem.or(outcome.flatten()));
+                    outcome = Some(problem.map(|why| why.to_string()).or(outcome.flatten()));
                 }
             }
             Some((node.node_id.clone(), outcome?))
@@ -190,7 +182,7 @@ impl Statements {
         for (node, answer) in nodes.iter().zip(answers) {
             match answer {
                 Ok(report) => drop(answered.insert(node.node_id.clone(), report)),
-                Err(why) => drop(silent.insert(node.node_id.clone(), why)),
+                Err(why) => drop(silent.insert(node.node_id.clone(), why.to_string())),
             }
         }
         if !answered.is_empty() {
@@ -276,39 +268,6 @@ fn check_body(statement: &OwnerStatement) -> Result<(), SubmitError> {
     }
     let document = Document::of(statement).map_err(|error| SubmitError::Settings(error.to_string()))?;
     document.strict().map(drop).map_err(|error| SubmitError::Settings(error.to_string()))
-}
-
-async fn report(agents: &Agents, node: &Node, path: &str) -> Result<NodeStatements, String> {
-    let body = call(agents, node, Ask::Get(path)).await?;
-    serde_json::from_slice(&body).map_err(|_| "its answer is not understood".into())
-}
-
-pub(super) async fn post(
-    agents: &Agents,
-    node: &Node,
-    path: &str,
-    body: &impl Serialize,
-) -> Result<(), String> {
-    let body = serde_json::to_vec(body).expect("wire types are JSON");
-    call(agents, node, Ask::Post(path, body.into())).await.map(drop)
-}
-
-/// The error is a short reason for an operator.
-pub(super) async fn call(
-    agents: &Agents,
-    node: &Node,
-    ask: Ask<'_>,
-) -> Result<actix_web::web::Bytes, String> {
-    let reply = agents.ask(node, ask, Some(ANSWER_LIMIT)).await.map_err(|_| UNREACHABLE)?;
-    match reply.status {
-        StatusCode::OK => Ok(reply.body),
-        StatusCode::NOT_FOUND => Err(TOO_OLD.into()),
-        StatusCode::SERVICE_UNAVAILABLE => Err(LOCKED.into()),
-        status => Err(match serde_json::from_slice::<ErrorBody>(&reply.body) {
-            Ok(body) => body.error.chars().take(REASON_CHARS).collect(),
-            Err(_) => format!("answered {status}"),
-        }),
-    }
 }
 
 /// Of equally common ones the greatest, so an owner wins against none.

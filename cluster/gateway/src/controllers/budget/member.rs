@@ -15,6 +15,14 @@ pub enum Look {
     Node(Box<StatusWithTrials>),
 }
 
+/// An outage of a member's service that has been announced.
+pub struct Outage {
+    /// What the member does, for a refusal's text.
+    pub doing: &'static str,
+    /// Whether the member stays off until somebody starts it.
+    pub stays_off: bool,
+}
+
 pub struct Member {
     pub node: Node,
     /// None: it was not asked.
@@ -41,15 +49,18 @@ impl Member {
         leases.find(|(what, progress)| *progress == wanted && what.affects(service)).map(|(what, _)| what)
     }
 
-    /// Why this service is about to go down, however well it looks.
-    pub fn going(&self, service: &str) -> Option<&'static str> {
+    /// Why this service is about to go down, however healthy it looks.
+    pub fn going(&self, service: &str) -> Option<Outage> {
+        let brief = |doing| Outage { doing, stays_off: false };
+        let of =
+            |it: &Disruption| Outage { doing: it.doing(), stays_off: matches!(it, Disruption::PowerOff) };
         match self.status().map(|status| &status.phase) {
-            Some(NodePhase::Rebooting) => Some("rebooting"),
-            Some(NodePhase::PoweringOff) => Some("powering off"),
-            _ if self.is_updating => Some("updating"),
+            Some(NodePhase::Rebooting) => Some(of(&Disruption::Reboot)),
+            Some(NodePhase::PoweringOff) => Some(of(&Disruption::PowerOff)),
+            _ if self.is_updating => Some(brief("updating")),
             _ => {
                 let lease = self.lease(service, Progress::Pending);
-                lease.map(Disruption::doing).or(self.trial(service).map(Trial::doing))
+                lease.map(of).or(self.trial(service).map(|trial| brief(trial.doing())))
             }
         }
     }

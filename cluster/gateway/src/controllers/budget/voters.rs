@@ -117,9 +117,8 @@ fn standing(member: Option<&Member>, service: &str) -> Standing {
     if member.is_leaving {
         return Standing::Down("leaving");
     }
-    if let Some(why) = member.going(service) {
-        let stays_off = why == Disruption::PowerOff.doing();
-        return if stays_off { Standing::Down(why) } else { Standing::Away(why) };
+    if let Some(outage) = member.going(service) {
+        return if outage.stays_off { Standing::Down(outage.doing) } else { Standing::Away(outage.doing) };
     }
     let Some(status) = member.status() else { return Standing::Down("unreachable") };
     match status.services.get(service) {

@@ -21,7 +21,7 @@ use super::waiting::HeldAddress;
 use crate::authority::Authority;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
-use crate::controllers::statements::TOO_OLD;
+use crate::controllers::statements::call::CallFailed;
 use crate::registry::invite::Unusable;
 use crate::registry::{Node, Role, StoredInvite};
 use crate::token;
@@ -179,7 +179,9 @@ impl Enrollment {
 
 /// Why some node might reject an invited one, as releases from before finalizing do.
 pub fn obstacle(state: &ClusterStatements, was_ever_finalized: bool) -> Option<String> {
-    let silent = state.silent.iter().find(|(_, why)| !was_ever_finalized || *why == TOO_OLD);
+    // The released `ClusterStatements` has only a text for a node whose release predates statements.
+    let too_old = CallFailed::TooOld.to_string();
+    let silent = state.silent.iter().find(|(_, why)| !was_ever_finalized || **why == too_old);
     if let Some((id, why)) = silent {
         return Some(format!("{id}: {why}"));
     }
@@ -202,10 +204,10 @@ mod tests {
         for (can_roll_back, silent, was_ever_finalized, is_blocked) in [
             (false, None, false, false),
             (true, None, false, true),
-            (false, Some("unreachable"), false, true),
+            (false, Some(CallFailed::Unreachable), false, true),
             // During the soak period of a later release, and while a node is down.
-            (true, Some("unreachable"), true, false),
-            (false, Some(TOO_OLD), true, true),
+            (true, Some(CallFailed::Unreachable), true, false),
+            (false, Some(CallFailed::TooOld), true, true),
         ] {
             let release = Some(NodeRelease { can_roll_back, ..NodeRelease::default() });
             let state = ClusterStatements {
@@ -213,7 +215,7 @@ mod tests {
                 owner: None,
                 statements: vec![],
                 nodes: [("a".into(), NodeStatements { release, ..NodeStatements::default() })].into(),
-                silent: silent.map(|why| ("b".into(), why.into())).into_iter().collect(),
+                silent: silent.iter().map(|why| ("b".into(), why.to_string())).collect(),
                 finalization: None,
             };
             let found = obstacle(&state, was_ever_finalized);

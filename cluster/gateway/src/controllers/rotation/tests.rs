@@ -466,17 +466,20 @@ fn a_trusted_disk_excuses_only_its_own_node_and_only_what_it_knew_then() {
 #[test]
 fn the_commit_waits_for_every_node_that_is_up_and_for_half_of_all() {
     let nodes = [1, 2, 3].map(Node::example);
-    let chosen = |outcomes: [&str; 3]| {
-        let outcomes = outcomes.map(|why| if why.is_empty() { Ok(()) } else { Err(why.to_owned()) });
+    let chosen = |outcomes: [Result<(), CallFailed>; 3]| {
         choose(nodes.iter().zip(outcomes).collect()).map(|node| node.wg_ip.octets()[3])
     };
-    assert_eq!(chosen([UNREACHABLE, "", ""]), Ok(2));
+    assert_eq!(chosen([Err(CallFailed::Unreachable), Ok(()), Ok(())]), Ok(2));
     assert!(
-        chosen(["", "", "disk full"])
+        chosen([Ok(()), Ok(()), Err(CallFailed::Other("disk full".into()))])
             .unwrap_err()
             .contains("10.0.0.3 cannot store the new secret: disk full")
     );
-    assert!(chosen(["", LOCKED, UNREACHABLE]).unwrap_err().contains("only 1 of 3"));
+    assert!(
+        chosen([Ok(()), Err(CallFailed::Locked), Err(CallFailed::Unreachable)])
+            .unwrap_err()
+            .contains("only 1 of 3")
+    );
     assert!(choose(Vec::new()).is_err());
 }
 
