@@ -115,5 +115,7 @@ fn to_wire(node: &NodeContext, state: NodeStatus, update: Option<UpdateStatus>) 
         update: update.as_ref().map(ToString::to_string).unwrap_or_default(),
         os_update: update,
     };
-    StatusWithTrials::new(status, trials)
+    let mut reply = StatusWithTrials::new(status, trials);
+    reply.minimum_age_hours = known.awaited_age_hours();
+    reply
 }

@@ -57,6 +57,7 @@ struct Inner {
     unlock: Mutex<Option<UnlockStatus>>,
     custody: Mutex<Option<CustodyFact>>,
     held: Mutex<Option<HeldStatus>>,
+    awaited_age_hours: Mutex<Option<u16>>,
     enrolled_at: OnceLock<Instant>,
     clock_fault: Mutex<Option<ClockFault>>,
     operators: Mutex<Vec<Ipv4Addr>>,
@@ -171,6 +172,7 @@ impl Default for Facts {
             unlock: Mutex::default(),
             custody: Mutex::default(),
             held: Mutex::default(),
+            awaited_age_hours: Mutex::default(),
             enrolled_at: OnceLock::new(),
             clock_fault: Mutex::default(),
             operators: Mutex::default(),
@@ -299,6 +301,15 @@ impl Facts {
 
     pub(crate) fn publish_held(&self, _: Publisher<publisher::Held>, status: HeldStatus) {
         *lock(&self.0.held) = Some(status);
+    }
+
+    /// Returns the minimum age of a release, if the last check for updates found one that is younger.
+    pub fn awaited_age_hours(&self) -> Option<u16> {
+        *lock(&self.0.awaited_age_hours)
+    }
+
+    pub(crate) fn publish_awaited_age(&self, _: Publisher<publisher::Update>, hours: Option<u16>) {
+        *lock(&self.0.awaited_age_hours) = hours;
     }
 
     /// Returns whether this node was enrolled since the agent started.

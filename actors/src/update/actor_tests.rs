@@ -264,6 +264,14 @@ impl StandbySlot for Writing {
     }
 }
 
+#[derive(Default)]
+struct Options {
+    /// Whether the image names release signers. Otherwise the owner signs.
+    names_signers: bool,
+    minimum_age: Duration,
+    first_check: Option<Duration>,
+}
+
 struct Node {
     link: Link<UpdateActor>,
     installed: Arc<Mutex<Option<String>>>,
@@ -275,7 +283,7 @@ struct Node {
 impl Node {
     /// Starts a node that runs the root image `old` and has `others` as its mesh peers.
     fn start(address: Ipv4Addr, others: Vec<Ipv4Addr>, old: &[u8], url: Option<String>) -> Self {
-        Self::start_with(address, others, old, url, false)
+        Self::start_with(address, others, old, url, Options::default())
     }
 
     fn start_with(
@@ -283,7 +291,7 @@ impl Node {
         others: Vec<Ipv4Addr>,
         old: &[u8],
         url: Option<String>,
-        names_signers: bool,
+        Options { names_signers, minimum_age, first_check }: Options,
     ) -> Self {
         let volume = tempfile::tempdir().unwrap();
         std::fs::create_dir(volume.path().join("agent")).unwrap();
@@ -312,7 +320,7 @@ impl Node {
             volume_root: volume.path().to_owned(),
             slots: disk.clone(),
             check_every: CHECK_EVERY,
-            minimum_age: Duration::ZERO,
+            minimum_age,
             window: None,
         });
         actix_rt::spawn(serve_node(volume.path(), address, facts.clone(), disk.clone()).unwrap());
@@ -326,6 +334,7 @@ impl Node {
             |_| (),
             move |_| {
                 UpdateActor::new(links.clone(), Arc::clone(&settings), Arc::clone(&screen))
+                    .first_check_after(first_check.unwrap_or(FIRST_CHECK))
                     .of_flavour(Some("mainnet".into()))
                     .signed_by_owner(Some(wallet().public_key().address()).filter(|_| !names_signers))
                     .owned_by(Some(wallet().public_key().address()))
@@ -398,6 +407,24 @@ async fn twenty_nodes_take_most_of_a_release_from_each_other() {
     assert!(sources.len() > 2, "{sources:?}");
     nodes[0].order(UpdateOrder::Apply).await;
     nodes[0].wait(|_| nodes[0].installed.lock().unwrap().as_deref() == Some("1.1.0")).await;
+}
+
+#[actix::test]
+async fn a_node_reports_the_minimum_age_until_an_order_overrides_it() {
+    let folder = tempfile::tempdir().unwrap();
+    publish(folder.path(), "1.1.0", &[1; 8192]);
+    let (minimum_age, first_check) = (Duration::from_secs(48 * 3600), Some(Duration::ZERO));
+    let (own, url) = (addresses(41, 1)[0], Server::start(folder.path()).url);
+    let options = Options { minimum_age, first_check, ..Options::default() };
+    let node = Node::start_with(own, vec![], &[0; 8192], Some(url), options);
+    let status = node.wait(|status| status.newest.is_some()).await;
+    assert_eq!((status.state, node.facts.awaited_age_hours()), (UpdateState::Idle, Some(48)));
+    let by_release_0_4 = status.why.as_deref().and_then(orama_protocol::update::minimum_age_hours);
+    assert_eq!(by_release_0_4, Some(48));
+
+    node.order(UpdateOrder::Check).await;
+    node.wait(|status| status.state == UpdateState::Ready).await;
+    assert_eq!(node.facts.awaited_age_hours(), None);
 }
 
 #[actix::test]
@@ -605,7 +632,7 @@ async fn after_a_succession_the_new_owner_signs_releases_and_the_founder_does_no
             vec![],
             &[1; 8192],
             Some(Server::start(folder.path()).url),
-            names_signers,
+            Options { names_signers, ..Options::default() },
         );
         node.facts.set_successions(owner.successions().map(str::to_owned));
         node.order(UpdateOrder::Check).await;

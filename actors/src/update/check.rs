@@ -16,6 +16,8 @@ use super::source::{self, Offer, Source};
 use super::store::Store;
 use crate::describe;
 
+crate::facts::claim_publisher!(Update);
+
 /// How many releases the search goes back to find an installable one. With weekly releases this covers years.
 const STEPS_MAX: usize = 256;
 /// The time limit of the whole backward search. No other check runs meanwhile, so it is only a quarter of the
@@ -109,6 +111,9 @@ impl Job {
         }
         let search = Search { client: &client, here: &here, memory: &memory, look, logged: BTreeSet::new() };
         let (found, chosen) = search.run(offers).await;
+        let waiting = chosen.as_ref().filter(|_| found.passed_over.is_some() && !look.ordered);
+        let hours = waiting.and_then(|chosen| select::awaited_age_hours(&here, &memory, &chosen.manifest));
+        self.links.facts.publish_awaited_age(PUBLISHER, hours.and_then(|hours| hours.try_into().ok()));
         // A server that offers an installable release works, even if its newest release was rejected. That
         // one may have signers whom an earlier release introduces.
         let serves = |chosen: &Chosen| chosen.offers.iter().any(|offer| !offer.pieces.is_node);

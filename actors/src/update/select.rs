@@ -111,6 +111,25 @@ pub fn sequence_of(here: &ThisNode<'_>, offers: impl IntoIterator<Item = Offer>)
     ours.map(|manifest| manifest.sequence).max()
 }
 
+/// Returns the minimum age, if the release is younger than that.
+pub(super) fn awaited_age_hours(
+    here: &ThisNode<'_>,
+    memory: &UpdateRecord,
+    manifest: &Manifest,
+) -> Option<u64> {
+    let seconds = here.minimum_age.as_secs();
+    // Without a minimum age the clock is not consulted, because it may still be at 1970.
+    let is_young =
+        seconds > 0 && time_for(here, memory, manifest) < manifest.published.saturating_add(seconds);
+    is_young.then_some(seconds / 3600)
+}
+
+/// The remembered time is a lower bound on the clock, but it is not applied to a newer release: either that
+/// release was signed after it, or the remembered time was wrong.
+fn time_for(here: &ThisNode<'_>, memory: &UpdateRecord, manifest: &Manifest) -> u64 {
+    here.clock.max(if manifest.sequence > memory.clock_sequence { 0 } else { memory.clock })
+}
+
 fn why_not(
     here: &ThisNode<'_>,
     memory: &UpdateRecord,
@@ -119,17 +138,12 @@ fn why_not(
     newest: &Candidate,
 ) -> Option<String> {
     let version = &manifest.version;
-    // The remembered time is a lower bound on the clock, but it is not applied to a newer release: either
-    // that release was signed after it, or the remembered time was wrong.
-    let known = if manifest.sequence > memory.clock_sequence { 0 } else { memory.clock };
-    let now = here.clock.max(known);
+    let now = time_for(here, memory, manifest);
     if newest.root_hash == here.root_hash {
         return Some(format!("{version} is the newest release, and runs"));
     }
-    let old_enough = manifest.published.saturating_add(here.minimum_age.as_secs());
-    // Without a minimum age the clock is not consulted here, because it may still be at 1970.
-    if !here.minimum_age.is_zero() && now < old_enough && !by_order {
-        return Some(too_young(version, here.minimum_age.as_secs() / 3600));
+    if let Some(hours) = awaited_age_hours(here, memory, manifest).filter(|_| !by_order) {
+        return Some(too_young(version, hours));
     }
     if let Err(error) = manifest.fits(here.arch, here.slot_bytes) {
         return Some(error.to_string());

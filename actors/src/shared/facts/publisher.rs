@@ -55,8 +55,8 @@ macro_rules! writers {
     };
 }
 
-// Each is claimed by the module of the same name.
+// Each is claimed by the module of the same name, or by a child of it.
 writers!(
     Boot, Custody, Finalize, Held, Membership, Secrets, Service, Services, Settings, Statements, Trials,
-    Unlock, Wg
+    Unlock, Update, Wg
 );

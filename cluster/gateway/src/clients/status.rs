@@ -50,9 +50,13 @@ pub async fn with_peers(agents: &Agents, node: &Node, limit: Duration) -> Result
 }
 
 /// The node may leave out the peers that are in this client's last list and that it hears at the listed address.
-pub async fn with_unusual_peers(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
+pub async fn with_unusual_peers(
+    agents: &Agents,
+    node: &Node,
+    limit: Duration,
+) -> Result<StatusWithTrials, String> {
     let query = agents.list_digest(node).map(|digest| format!("?peers={digest}"));
-    read(agents, node, &query.unwrap_or_default(), limit).await.map(|reply| reply.status)
+    read(agents, node, &query.unwrap_or_default(), limit).await
 }
 
 async fn read(

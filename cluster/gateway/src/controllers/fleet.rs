@@ -267,7 +267,7 @@ impl Fleet {
         let limit = if enrolling { ENROLLING_LIMIT } else { NODE_LIMIT };
         let looked = status::agent_with_trials(agents, &node, limit).await;
         // Whoever watches an update need not wait for the next visit.
-        self.rollouts.see(&node.node_id, looked.as_ref().ok().map(|reply| &reply.status));
+        self.rollouts.see(&node.node_id, looked.as_ref().ok());
         match looked {
             Err(why) => {
                 // The last step says more about a node that is enrolling than "unreachable", which it is meanwhile.

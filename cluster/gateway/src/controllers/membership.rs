@@ -189,8 +189,10 @@ impl Membership {
                 async move { (node, visit(agents, node, list, whereabouts, repeat).await) }
             });
             let mut visits = stream::iter(visits).buffer_unordered(AT_ONCE);
-            while let Some((node, (outcome, status))) = visits.next().await {
+            while let Some((node, (outcome, answer))) = visits.next().await {
                 note(book, node, &outcome);
+                self.rollouts.see(&node.node_id, answer.as_ref());
+                let status = answer.map(|answer| answer.status);
                 let interface = status.as_ref().and_then(|status| status.wireguard.as_ref());
                 memory.witnesses.record(&node.node_id, interface);
                 let mut awaited =
@@ -286,7 +288,6 @@ impl Membership {
         caught_up: &mut Option<Instant>,
     ) -> Result<(), SqlError> {
         let node_id = node.node_id.clone();
-        self.rollouts.see(&node_id, status.as_ref());
         let Some(status) = status else {
             let Outcome::Failed(why) = outcome else { return Ok(()) };
             self.visits.record(&node_id, Seen::Silent(why.clone()));

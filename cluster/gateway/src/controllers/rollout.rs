@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use futures_util::future::join_all;
-use orama_protocol::agent::Status;
 use orama_protocol::gateway::{Alarm, RolloutReport};
 use orama_protocol::states::AlarmKind;
+use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::{Release, UpdateOrder, UpdateRequest};
 use tokio::sync::Notify;
 
@@ -54,7 +54,8 @@ const LOOK_LIMIT: Duration = Duration::from_secs(3);
 const SERVER_ALARM: &str = "update-server";
 const BEHIND_ALARM: &str = "update-behind";
 const BACKLOG_RECORD: &str = "update-backlog";
-/// Why a release is stopped that no node failed on. That is no alarm.
+/// The registry's mark for a release that an operator has stopped, which raises no alarm. It is stored data that
+/// every release compares, so its wording is fixed.
 const ORDERED: &str = "an operator ordered it";
 
 #[derive(Default)]
@@ -119,7 +120,7 @@ impl Rollouts {
     }
 
     /// None: it does not answer.
-    pub fn see(&self, node_id: &str, status: Option<&Status>) {
+    pub fn see(&self, node_id: &str, status: Option<&StatusWithTrials>) {
         if self.lock().sights.see_status(node_id, status, now()) {
             self.news.notify_one();
         }
@@ -235,7 +236,7 @@ impl Rollouts {
         leases.retain(|lease| lease.outcome == Some(Outcome::Updated) && versions.contains(&lease.version));
         nodes.retain(|node| leases.iter().any(|lease| lease.node_id == node.node_id));
         let looks = nodes.iter().map(async |node| {
-            self.see(&node.node_id, status::agent(agents, node, LOOK_LIMIT).await.ok().as_ref());
+            self.see(&node.node_id, status::agent_with_trials(agents, node, LOOK_LIMIT).await.ok().as_ref());
         });
         join_all(looks).await;
         Ok(())

@@ -1,5 +1,5 @@
-//! The reason that a node gives for a release that is too young. No field of its status has the minimum age,
-//! so gateways read it from this sentence, which every release words alike.
+//! The reason that a node gives for a release that is too young. Its wording is fixed, because the agents of
+//! release 0.4 report the minimum age only in this sentence, and the gateways of 0.4 read it only from there.
 
 const BEFORE: &str = " is not ";
 const AFTER: &str = " hours old yet by this node's clock ([update] minimum_age_hours)";

@@ -7,6 +7,7 @@ use actix_web::web::Bytes;
 use orama_protocol::agent::Status;
 use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList, REVISION_SKEW_SECONDS};
 use orama_protocol::states::NodePhase;
+use orama_protocol::trials::StatusWithTrials;
 
 use super::book::Outcome;
 use super::list;
@@ -29,19 +30,20 @@ pub async fn visit(
     list: Result<PeerList, list::TooMany>,
     whereabouts: &Whereabouts,
     repeat: bool,
-) -> (Outcome, Option<Status>) {
-    let status = match status::with_unusual_peers(agents, node, VISIT_LIMIT).await {
-        Ok(status) => status,
+) -> (Outcome, Option<StatusWithTrials>) {
+    let answer = match status::with_unusual_peers(agents, node, VISIT_LIMIT).await {
+        Ok(answer) => answer,
         Err(why) => return (Outcome::Failed(why), None),
     };
+    let status = &answer.status;
     if node.confirmed_at.is_none() {
-        return (Outcome::Settled, Some(status));
+        return (Outcome::Settled, Some(answer));
     }
     if let Some(interface) = &status.wireguard {
         redirect(agents, node, whereabouts.missing_in(interface)).await;
     }
     let outcome = match list {
-        _ if is_locked(&status) => Outcome::Locked,
+        _ if is_locked(status) => Outcome::Locked,
         Ok(list) if list.revision == status.peers_revision && !repeat => Outcome::Settled,
         Ok(list) => {
             let is_forged =
@@ -55,7 +57,7 @@ pub async fn visit(
         }
         Err(error) => Outcome::Failed(error.to_string()),
     };
-    (outcome, Some(status))
+    (outcome, Some(answer))
 }
 
 /// Best effort: an older agent does not know the route, and the next visit looks again.

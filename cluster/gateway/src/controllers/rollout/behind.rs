@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use orama_protocol::states::NodePhase;
-use orama_protocol::update::{UpdateState, minimum_age_hours};
+use orama_protocol::update::UpdateState;
 use orama_protocol::window::Window;
 use orama_release::check_version;
 use orama_release::version::compare;
@@ -93,9 +93,10 @@ impl View<'_> {
         }
         let mut lag = before.cloned().unwrap_or(Lag { since: self.now, ..Lag::default() });
         (lag.wanted, lag.since) = (wanted.map(str::to_owned), lag.since.min(self.now));
-        if let Some(Sight { update, .. }) = sight.filter(|it| it.phase == NodePhase::Running) {
-            let hours = update.why.as_deref().and_then(minimum_age_hours);
-            lag.minimum_age_hours = hours.unwrap_or(lag.minimum_age_hours);
+        if let Some(Sight { update, minimum_age_hours, .. }) =
+            sight.filter(|it| it.phase == NodePhase::Running)
+        {
+            lag.minimum_age_hours = minimum_age_hours.unwrap_or(lag.minimum_age_hours);
             lag.window = window(update.window.as_deref()).map(|window| window.to_string());
         }
         Some(lag)

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::{RolloutRelease, RolloutReport};
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
-use orama_protocol::update::{Release, UpdateState, UpdateStatus};
+use orama_protocol::trials::StatusWithTrials;
+use orama_protocol::update::{Release, UpdateState, UpdateStatus, minimum_age_hours};
 use orama_protocol::window::Window;
 
 use super::health::Health;
@@ -79,6 +80,8 @@ pub struct Sight {
     /// Who keeps its key, and what the node does with it.
     pub custody: Option<(Keeper, CustodyState)>,
     pub update: UpdateStatus,
+    /// The age that the newest release must reach before the node fetches it, while the node waits for that.
+    pub minimum_age_hours: Option<u16>,
     /// When it showed the same version, health and state first; [`Sights::see`] knows.
     pub since: i64,
 }
@@ -124,8 +127,12 @@ pub struct Sights {
 
 impl Sights {
     /// [`Self::see`] from a status, or from none when the node does not answer.
-    pub fn see_status(&mut self, node_id: &str, status: Option<&Status>, now: i64) -> bool {
-        let sight = status.and_then(|status| {
+    pub fn see_status(&mut self, node_id: &str, reply: Option<&StatusWithTrials>, now: i64) -> bool {
+        let status = reply.map(|reply| &reply.status);
+        let sight = reply.and_then(|reply| {
+            let (status, update) = (&reply.status, reply.status.os_update.clone()?);
+            // An agent of release 0.4 names the age only in its reason.
+            let age_in_reason = || update.why.as_deref().and_then(minimum_age_hours);
             Some(Sight {
                 at: now,
                 version: status.version.clone(),
@@ -133,7 +140,8 @@ impl Sights {
                 healthy: status.healthy,
                 uptime: i64::try_from(status.uptime_seconds).unwrap_or(i64::MAX),
                 custody: status.custody.as_ref().map(|it| (it.keeper.clone(), it.state.clone())),
-                update: status.os_update.clone()?,
+                minimum_age_hours: reply.minimum_age_hours.or_else(age_in_reason),
+                update,
                 since: now,
             })
         });

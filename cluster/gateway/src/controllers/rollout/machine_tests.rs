@@ -26,6 +26,7 @@ fn sight(now: i64, version: &str, update: &str) -> Sight {
         since: 0,
         custody,
         update,
+        minimum_age_hours: None,
     }
 }
 
@@ -244,7 +245,7 @@ fn a_node_that_never_gets_past_its_trial_stops_its_release() {
             "uptime_seconds": 1, "slot": "b", "wireguard": null, "unlock": null, "alarms": [], "services": {}, "update": "",
             "os_update": { "state": state },
             "agent": { "version": "1", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} } });
-        serde_json::from_value::<Status>(status).unwrap()
+        serde_json::from_value::<orama_protocol::agent::Status>(status).unwrap()
     };
     assert_eq!(Trouble::of(Some(&status("idle"))), None);
     let registry = waiting_for_one();

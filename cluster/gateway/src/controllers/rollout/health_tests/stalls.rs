@@ -89,6 +89,14 @@ fn a_configured_wait_postpones_the_alarm() {
 }
 
 #[test]
+fn the_minimum_age_that_a_node_reports_postpones_the_alarm_whatever_its_reason_says() {
+    let mut cluster = Cluster::all(&idle("2", "2 is too new"));
+    cluster.nodes.iter_mut().for_each(|node| node["minimum_age_hours"] = json!(48));
+    assert_eq!(cluster.alarm_after(49 * HOUR), None);
+    assert!(cluster.alarm_after(HOUR).is_some());
+}
+
+#[test]
 fn a_reboot_keeps_the_alarm_and_a_withdrawn_release_clears_it() {
     let mut cluster = Cluster::all(&idle("2", "2 has expired"));
     assert!(cluster.alarm_after(2 * HOUR).is_some());
