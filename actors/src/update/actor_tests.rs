@@ -410,17 +410,22 @@ async fn twenty_nodes_take_most_of_a_release_from_each_other() {
 }
 
 #[actix::test]
-async fn a_node_reports_the_minimum_age_until_an_order_overrides_it() {
+async fn a_node_reports_the_minimum_age_only_while_it_waits_for_it() {
     let folder = tempfile::tempdir().unwrap();
     publish(folder.path(), "1.1.0", &[1; 8192]);
     let (minimum_age, first_check) = (Duration::from_secs(48 * 3600), Some(Duration::ZERO));
-    let (own, url) = (addresses(41, 1)[0], Server::start(folder.path()).url);
-    let options = Options { minimum_age, first_check, ..Options::default() };
-    let node = Node::start_with(own, vec![], &[0; 8192], Some(url), options);
+    let (all, url) = (addresses(41, 2), Server::start(folder.path()).url);
+    let start = |own, runs: &[u8]| {
+        let options = Options { minimum_age, first_check, ..Options::default() };
+        Node::start_with(own, vec![], runs, Some(url.clone()), options)
+    };
+    let current = start(all[0], &[1; 8192]);
+    current.wait(|status| status.newest.is_some()).await;
+    assert_eq!(current.facts.awaited_age_hours(), None, "it runs that release");
+
+    let node = start(all[1], &[0; 8192]);
     let status = node.wait(|status| status.newest.is_some()).await;
     assert_eq!((status.state, node.facts.awaited_age_hours()), (UpdateState::Idle, Some(48)));
-    let by_release_0_4 = status.why.as_deref().and_then(orama_protocol::update::minimum_age_hours);
-    assert_eq!(by_release_0_4, Some(48));
 
     node.order(UpdateOrder::Check).await;
     node.wait(|status| status.state == UpdateState::Ready).await;

@@ -111,7 +111,9 @@ impl Job {
         }
         let search = Search { client: &client, here: &here, memory: &memory, look, logged: BTreeSet::new() };
         let (found, chosen) = search.run(offers).await;
-        let waiting = chosen.as_ref().filter(|_| found.passed_over.is_some() && !look.ordered);
+        let waiting = chosen
+            .as_ref()
+            .filter(|it| !look.ordered && it.manifest.root.root_hash.to_string() != here.root_hash);
         let hours = waiting.and_then(|chosen| select::awaited_age_hours(&here, &memory, &chosen.manifest));
         self.links.facts.publish_awaited_age(PUBLISHER, hours.and_then(|hours| hours.try_into().ok()));
         // A server that offers an installable release works, even if its newest release was rejected. That
