@@ -16,6 +16,7 @@ use crate::wait::Wait;
 /// A claimed node closes its port, starts the rest of its agent and opens the port again.
 const REOPEN_LIMIT: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+const WITHOUT_PROMPT: &str = "enroll this address alone and pass the code on its console with --console-code, or flash an image from `orama image customize IMAGE --owner ADDRESS`";
 
 /// `GET /` of the enrollment port. A node without an owner is first given `owner`.
 pub fn front_page(
@@ -29,7 +30,7 @@ pub fn front_page(
         answer => return Ok(answer),
     }
     let doing = failing(ip);
-    let code = args.console_code.clone().map_or_else(|| ask_for_code(ip), Ok)?;
+    let code = args.console_code.clone().map_or_else(|| ask_for_code(ip, WITHOUT_PROMPT), Ok)?;
     let owner = owner()?;
     client.post(CLAIM_PATH, &Claim::new(owner.to_string(), &code)).map_err(|error| match error {
         CallError::Status { status: 401, .. } => {
@@ -52,13 +53,9 @@ fn failing(ip: Ipv4Addr) -> String {
     format!("cannot give the node at {ip} an owner")
 }
 
-/// Prompts for the code on the node's console, and fails without a terminal.
-pub(super) fn ask_for_code(ip: Ipv4Addr) -> Result<String, Failure> {
-    let refuse = |why: &str| {
-        Failure::new(Exit::Usage, format!("{}: {why}", failing(ip))).next(
-            "enroll this address alone and pass the code on its console with --console-code, or flash an image from `orama image customize IMAGE --owner ADDRESS`",
-        )
-    };
+/// Prompts for the code on the node's console. Without a terminal or a valid code, it fails with `next_step`.
+pub(super) fn ask_for_code(ip: Ipv4Addr, next_step: &str) -> Result<String, Failure> {
+    let refuse = |why: &str| Failure::new(Exit::Usage, format!("{}: {why}", failing(ip))).next(next_step);
     if !io::stdin().is_terminal() {
         return Err(refuse("its image names none, so its console code is needed"));
     }

@@ -68,7 +68,8 @@ pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Resu
             let successor = match examine_machine(args, old, &report)? {
                 Successor::Enrolled(node) => Some(node),
                 Successor::Unowned if console_code.is_none() => {
-                    console_code = Some(claim::ask_for_code(args.node_ip.ip)?);
+                    let next_step = "pass the code on its console with --console-code; nothing was changed";
+                    console_code = Some(claim::ask_for_code(args.node_ip.ip, next_step)?);
                     None
                 }
                 Successor::Unowned | Successor::Waiting => None,
