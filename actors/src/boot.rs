@@ -127,7 +127,8 @@ impl BootActor {
     fn publish(&self) {
         let (phase, reason) = (self.state.phase, self.state.reason.as_str());
         self.links.facts.publish_phase(PUBLISHER, phase, reason);
-        // Console lines also go to the agent's log, so this needs no separate log call.
+        // Console lines also go to the agent's log, so this needs no separate log call. Later boots, also of
+        // other releases, read the phase from the boot record, so the start of this line is a stored format.
         self.console.line(&format!("phase {}: {reason}", phase.name()));
     }
 

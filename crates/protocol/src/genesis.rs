@@ -19,6 +19,7 @@ pub const GENESIS_RECEIPT_HEADER: &str = "X-Orama-Receipt";
 /// Says that the agent token is on the operator's disk.
 pub const GENESIS_RECEIPT_QUERY: &str = "token=stored";
 /// The step of an enrollment in which the node checks that UDP passes, before it formats anything.
+/// Every release of the CLI starts its handshake when it sees this text, so the wording is fixed.
 pub const HANDSHAKE_STEP: &str = "waiting for a WireGuard handshake";
 /// Shows [`GenesisKey`], on the agent's API.
 pub const GENESIS_KEY_PATH: &str = "/v1/agent/genesis-key";

@@ -51,6 +51,7 @@ pub fn valid_until() -> Result<UtcSeconds, Failure> {
 
 /// An image that predates sealing keys rejects the line that names one, before it formats anything.
 pub fn explain_old_image(failure: Failure) -> Failure {
+    // That image is a released one, which sends a text and no code.
     match ErrorCode::of_enrollment_failure(failure.what()) {
         code @ ErrorCode::SealingKeyUnsupported => failure.next(code.next_step()),
         _ => failure,

@@ -175,10 +175,11 @@ fn all_lives(
     args: &LearnArgs,
     output: &Output,
 ) -> Result<Lives, Failure> {
+    let is_first_run = std::cell::Cell::new(true);
     let live = |ending, name: &str| -> Result<End, Failure> {
         // Anew each time: some kernels kill what is started in a cgroup that has been killed once.
         let session = Session::prepare(setup)?;
-        if name.starts_with("run 1 ") {
+        if is_first_run.replace(false) {
             run::warn(setup, session.prepared().fence(), output);
         }
         let end = session.run(watcher, ending, &|step| output.progress(&format!("orama: {step}")))?;
