@@ -25,7 +25,8 @@ use crate::ports::Wireguard;
 /// How the status line starts while the clock is not known to be right.
 pub const NOT_SYNCHRONIZED: &str = "not synchronized";
 const NTP_PORT: u16 = 123;
-/// The timeout for the first name lookup, and for each response. It is short because the boot waits for both.
+/// The timeout for each SNTP response, and for the name lookups of the first attempt. A whole NTS exchange
+/// gets the lookup's timeout plus twice this one. It is short because the boot waits for the first attempt.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout for later name lookups. The C library gives each of three resolvers 5 s.
 const NAME_PATIENCE: Duration = Duration::from_secs(15);

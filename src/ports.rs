@@ -73,7 +73,8 @@ pub struct Wireguard {
     backend: Backend,
     firewall: Firewall,
     interface: Mutex<Option<Interface>>,
-    /// The uplink's MTU. It has its own lock, because holding `interface` keeps the clock from being stepped.
+    /// The uplink's MTU. It has its own lock because the system clock is stepped inside `while_down`, which
+    /// skips its work whenever `interface` is locked.
     uplink_mtu: Mutex<u32>,
 }
 

@@ -88,7 +88,7 @@ pub struct Own<'a> {
     /// The port to use if the gateway's WireGuard configuration has no `ListenPort`.
     pub port: u16,
     pub overlay: Ipv4Net,
-    /// The owner wallet that the node's image names.
+    /// The wallet of the node's owner, if it has one. It comes from the image, or else from a seed or claim.
     pub owner: Option<Address>,
 }
 

@@ -469,7 +469,8 @@ impl Machine {
 
     pub fn state(&self) -> UpdateState {
         match self.phase {
-            // A paused node must not report `Ready`, because the gateway reboots nodes that are ready.
+            // A paused node reports a waiting release as `Paused`, because the gateway reboots nodes that are
+            // ready. Once the release is being applied, the node reports `Ready` even if it is paused.
             Phase::Idle | Phase::Ready if self.memory.paused => UpdateState::Paused,
             Phase::Idle | Phase::RollingBack => UpdateState::Idle,
             // A periodic check keeps reporting the ready release. A requested check does not, because the

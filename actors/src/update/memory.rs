@@ -37,7 +37,8 @@ pub struct UpdateRecord {
     pub installed: Option<Installed>,
     /// Releases that failed or that the owner rolled back, newest last.
     pub given_up: Vec<RolledBack>,
-    /// The last release that passed its trial here.
+    /// The last release that passed its trial on this node. It is cleared when the node boots a release that
+    /// is neither this one nor `installed`, as it does after a rollback.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirmed: Option<Installed>,
 }

@@ -119,7 +119,7 @@ impl Rollouts {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// None: it does not answer.
+    /// Records the status of a node, or with `None` that the node does not answer.
     pub fn see(&self, node_id: &str, status: Option<&StatusWithTrials>) {
         if self.lock().sights.see_status(node_id, status, now()) {
             self.news.notify_one();

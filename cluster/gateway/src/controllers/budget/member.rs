@@ -19,7 +19,7 @@ pub enum Look {
 pub struct Outage {
     /// What the member does, for a refusal's text.
     pub doing: &'static str,
-    /// Whether the member stays off until somebody starts it.
+    /// Whether the member stays off until the operator starts it.
     pub stays_off: bool,
 }
 

@@ -12,10 +12,10 @@ use crate::clients::agents::{Agents, Ask};
 use crate::registry::Node;
 
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// How much of an agent's refusal is passed on.
+/// How much of an agent's refusal is forwarded.
 const REASON_CHARS: usize = 300;
 
-/// Its text is a short reason for an operator.
+/// Why a request to an agent failed. Each variant prints as a short reason for an operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallFailed {
     #[error("unreachable")]
