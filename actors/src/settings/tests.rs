@@ -9,6 +9,7 @@ use orama_config::settings::{Document, Settings};
 use orama_config::statement::Authority;
 use orama_protocol::statement::NetworkChange;
 use orama_protocol::trials::Trial;
+use orama_testing::wait;
 use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::kept::describe_network;
@@ -55,6 +56,8 @@ struct Machine {
 
 struct Boot {
     setup: Rc<Setup>,
+    /// The number of references to `setup` while the actor is idle. A running `Reconcile` holds one more.
+    idle_references: usize,
     actor: Link<SettingsActor>,
     runs: watch::Sender<Runs>,
     facts: Facts,
@@ -129,7 +132,8 @@ impl Machine {
             SettingsActor::new(own.clone())
         });
         let file = root.join(AGENT_DIRECTORY).join(KEPT_FILE);
-        Boot { setup, actor, runs, facts, file, network: describe_network(&config.network) }
+        let (idle_references, network) = (Rc::strong_count(&setup), describe_network(&config.network));
+        Boot { setup, idle_references, actor, runs, facts, file, network }
     }
 }
 
@@ -137,6 +141,7 @@ impl Machine {
 impl Drop for Boot {
     fn drop(&mut self) {
         self.facts.set_volume_ready(false);
+        assert!(self.is_idle() || std::thread::panicking(), "a write would outlive the power cut");
     }
 }
 
@@ -148,12 +153,16 @@ impl Boot {
         self.reconcile().await
     }
 
-    /// Reconciles twice, so that the actor is idle afterwards.
+    /// Reconciles, and waits until the actor is idle. The actor also reconciles once for each input that has
+    /// changed, and those writes would race with a test that edits the files or boots again.
     async fn reconcile(self) -> Self {
-        for _ in 0..2 {
-            self.actor.ask(Reconcile).await.unwrap();
-        }
+        self.actor.ask(Reconcile).await.unwrap();
+        wait::until("the settings actor to be idle", || self.is_idle()).await;
         self
+    }
+
+    fn is_idle(&self) -> bool {
+        Rc::strong_count(&self.setup) == self.idle_references
     }
 
     async fn set(self, sequence: u64, text: &str) -> Self {
