@@ -174,7 +174,8 @@ fn cuts_during_a_new_split(scenario: &mut Scenario, enrolled: &Enrolled) {
         scenario.machine.power_on().or_fail();
         scenario.machine.wait_for("is PID 1", BOOT_LIMIT).or_fail();
         scenario.machine.wait_for("orama: volume open", PROVISION_LIMIT).or_fail();
-        scenario.machine.wait_for("orama: phase mounting", PROVISION_LIMIT).or_fail();
+        // The reshare of a boot begins once the services are spawned.
+        scenario.machine.wait_for("orama: all services spawned", PROVISION_LIMIT).or_fail();
         std::thread::sleep(delay);
         power_cut(scenario);
     }
