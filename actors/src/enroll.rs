@@ -93,8 +93,8 @@ pub struct EnrollActor {
     outgoing: Option<mpsc::Sender<NodeFrame>>,
     /// The code of the last refused configuration. The state machine passes on only the reason.
     refusal: ErrorCode,
-    /// The node's WireGuard private key, generated on first use. It goes only to the interface and the
-    /// volume.
+    /// The node's WireGuard private key, generated on first use. Provisioning stores it in the early state,
+    /// and this copy is dropped when the enrollment ends.
     own_key: Option<PrivateKey>,
     /// An accepted configuration, until the gateway has registered the node.
     agreed: Option<AcceptedConfig>,

@@ -14,12 +14,12 @@ use crate::facts::{Draining, Facts};
 use crate::service::{StopInTime, stop_unsupervised};
 use crate::supervise::unless_gone;
 
-/// Gateways notice within a second or two that a node drains. The rest of this time is for requests under way.
+/// Gateways notice within a second or two that a node drains. The rest of this time is for open requests.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
 const CHECK_CANCELLED_EVERY: Duration = Duration::from_millis(100);
 
-/// Gives visitors time to finish, if a service with a public name runs here. Many programs exit at their stop signal
-/// without waiting for requests, and most of these come through other nodes' gateways.
+/// Gives visitors time to finish, if a service with a public name runs here. Many programs exit at their stop
+/// signal without waiting for requests, and most of these come through other nodes' gateways.
 /// New visitors go elsewhere for as long as the result is kept.
 pub(crate) async fn drain(facts: &Facts, is_cancelled: impl Fn() -> bool) -> Option<Draining> {
     let is_public = |name: &str| facts.policy(name).is_some_and(|policy| policy.tls().is_some());

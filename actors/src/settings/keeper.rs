@@ -40,7 +40,7 @@ pub(super) struct NetworkReport {
 }
 
 impl Keeper {
-    /// Returns the static network, if any, with which the other interfaces must use DHCP.
+    /// Returns the static network, if any, during whose use the node also runs DHCP on its other interfaces.
     pub fn beside_dhcp(&self) -> Option<UplinkConfig> {
         self.kept.beside_dhcp.clone()
     }

@@ -25,8 +25,8 @@ pub struct Kept {
     /// understood less of a config drive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<Seeded>,
-    /// The static network with which the other interfaces use DHCP. It is kept even after the config drive
-    /// that named it is removed.
+    /// A static network from the provider. While its address is in use, the node also runs DHCP on its other
+    /// interfaces. The value is kept even after the config drive that named it is removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside_dhcp: Option<UplinkConfig>,
     pub update_url: Option<String>,

@@ -61,7 +61,8 @@ pub struct StatusWithTrials {
     /// Unix seconds: the date of the sources that the image was built from. Older agents report none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_date: Option<u64>,
-    /// The node's `[update] minimum_age_hours`, while the newest release is younger than that. Older agents report none.
+    /// The node's `[update] minimum_age_hours`, while the newest release is younger than that. Older agents
+    /// report none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minimum_age_hours: Option<u16>,
 }

@@ -24,7 +24,8 @@ pub(super) struct Workers {
     is_unknown: bool,
 }
 
-/// Schedules the duties of this module, which are due only from a change of placement until they are done.
+/// Schedules the cleanup after a demotion, which removes workers from Raft groups and deletes their secrets
+/// and registries. It is due from a change of placement until it has succeeded.
 pub(in crate::membership) struct RoleSchedule {
     timeout: Duration,
     has_changed: bool,
@@ -49,8 +50,8 @@ impl RoleSchedule {
         self.has_changed || self.retry_at.is_some_and(|time| time <= now)
     }
 
-    /// Records the outcome of the duties and schedules a retry if needed. Returns the alarm's text if they
-    /// have been failing for longer than the timeout.
+    /// Records the outcome of the cleanup and schedules a retry if needed. Returns the alarm's text if it
+    /// has been failing for longer than the timeout.
     pub fn finish<'a>(
         &mut self,
         outcome: Result<(), String>,

@@ -54,8 +54,8 @@ const LOOK_LIMIT: Duration = Duration::from_secs(3);
 const SERVER_ALARM: &str = "update-server";
 const BEHIND_ALARM: &str = "update-behind";
 const BACKLOG_RECORD: &str = "update-backlog";
-/// The registry's mark for a release that an operator has stopped, which raises no alarm. It is stored data that
-/// every release compares, so its wording is fixed.
+/// The registry's mark for a release that an operator has stopped, which raises no alarm. It is stored data
+/// that every release compares, so its wording is fixed.
 const ORDERED: &str = "an operator ordered it";
 
 #[derive(Default)]

@@ -1,5 +1,5 @@
-//! The only place where a refusal's English is interpreted. Releases 0.1 to 0.4 send no code. Their texts
-//! cannot change any more, so nothing is added here for new refusals.
+//! The only place where the English of our own refusals is interpreted. Releases 0.1 to 0.4 send no code.
+//! Their texts cannot change any more, so nothing is added here for new refusals.
 
 use super::ErrorCode;
 use crate::agent::NEEDS_OWNER;

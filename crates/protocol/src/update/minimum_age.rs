@@ -1,5 +1,5 @@
-//! The reason that a node gives for a release that is too young. The agents of release 0.4 report the minimum age
-//! only in this sentence, so a gateway parses it when a status lacks the field `minimum_age_hours`.
+//! The reason that a node gives for a release that is too young. The agents of release 0.4 report the minimum
+//! age only in this sentence, so a gateway parses it when a status lacks the field `minimum_age_hours`.
 
 const BEFORE: &str = " is not ";
 const AFTER: &str = " hours old yet by this node's clock ([update] minimum_age_hours)";
