@@ -140,7 +140,7 @@ pub fn after_dismissals<'a>(
     output: &Output,
 ) -> Result<(), Failure> {
     // Older agents have no survey, and recover by themselves.
-    let Some(entry) = Entry::of_files(at, &[], output)? else { return Ok(()) };
+    let Some(entry) = Entry::of_files(at, |_| false, output)? else { return Ok(()) };
     let Ok(survey) = entry.survey() else { return Ok(()) };
     fork::check_registry_can_elect(&survey)?;
     let Ok(plan) = Plan::without_removing(&survey) else { return Ok(()) };

@@ -9,7 +9,7 @@ use crate::connection::Connection;
 use crate::environment::Environment;
 use crate::gateway::Gateway;
 use crate::local::write_private;
-use crate::node_file;
+use crate::node_file::{self, NodeFile};
 use crate::output::Output;
 
 /// The marks to write once a removal has succeeded.
@@ -48,6 +48,18 @@ impl Removal {
             output.warning(failure.what());
         }
     }
+}
+
+/// Reads the files in these subfolders of the environment, without those of removed nodes. A node that was
+/// forced out may still run and answer, with an outdated view of the cluster.
+pub fn remaining_files(
+    environment: &Environment,
+    kinds: [&str; 2],
+    warn: impl Fn(&str),
+) -> Vec<(PathBuf, NodeFile)> {
+    let mut files = node_file::read_all(&environment.folder, kinds, warn);
+    files.retain(|(_, file)| !is_removed(environment, file.wireguard_public_key));
+    files
 }
 
 pub fn is_removed(environment: &Environment, node: PublicKey) -> bool {

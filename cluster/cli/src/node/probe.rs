@@ -14,9 +14,9 @@ use crate::agent::{NodeAgent, TunnelMode};
 use crate::environment::Environment;
 use crate::failure::Failure;
 use crate::gateway::CallError;
-use crate::node_file::{self, NodeFile};
+use crate::node_file::NodeFile;
 use crate::output::warn;
-use crate::removed::is_removed;
+use crate::removed::{is_removed, remaining_files};
 use crate::{suggest, text};
 
 /// Enough for one lost handshake, which WireGuard repeats after 5 s.
@@ -103,12 +103,9 @@ pub fn without_file(probes: &[Probe]) -> BTreeSet<String> {
 /// One file for each tunnel, and rather a recovery file. One without a token is from an enrollment that never completed.
 fn files(environment: &Environment) -> Vec<(PathBuf, NodeFile)> {
     let (mut files, mut seen) = (Vec::new(), BTreeSet::new());
-    for (path, file) in node_file::read_all(&environment.folder, ["recovery", "nodes"], warn) {
+    for (path, file) in remaining_files(environment, ["recovery", "nodes"], warn) {
         let tunnel = (file.wireguard_public_key, file.operator_key().ok().map(|key| key.public()));
-        if file.agent_token.is_some()
-            && !is_removed(environment, file.wireguard_public_key)
-            && seen.insert(tunnel)
-        {
+        if file.agent_token.is_some() && seen.insert(tunnel) {
             files.push((path, file));
         }
     }

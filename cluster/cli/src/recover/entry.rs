@@ -17,6 +17,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
 use crate::node_file::{self, NodeFile};
 use crate::output::Output;
+use crate::removed::is_removed;
 use crate::wallet::Wallet;
 use crate::{replicas, statement, text};
 
@@ -41,15 +42,18 @@ impl Entry {
         output: &Output,
     ) -> Result<Self, Failure> {
         let mut paths = at.to_vec();
-        if at.is_empty()
-            && let Ok(target) = connection.target()
-            && let Some(environment) = &target.environment
-        {
+        let environment = at.is_empty().then(|| connection.target().ok()?.environment).flatten();
+        if let Some(environment) = &environment {
             let files =
                 node_file::read_all(&environment.folder, ["nodes", "recovery"], |why| output.warning(why));
             paths.extend(files.into_iter().map(|(path, _)| path));
         }
-        if let Some(entry) = Self::of_files(&paths, lost, output)? {
+        // A node that was forced out may still run, and would report all members as unreachable.
+        let is_gone = |file: &NodeFile| {
+            lost.contains(&file.node_id)
+                || environment.as_ref().is_some_and(|it| is_removed(it, file.wireguard_public_key))
+        };
+        if let Some(entry) = Self::of_files(&paths, is_gone, output)? {
             return Ok(entry);
         }
         let through_gateway = || {
@@ -64,8 +68,13 @@ impl Entry {
         })
     }
 
-    /// `None` if no file leads to an unlocked node that is not `lost`.
-    pub fn of_files(paths: &[PathBuf], lost: &[String], output: &Output) -> Result<Option<Self>, Failure> {
+    /// Returns `None` if no file leads to an unlocked survivor. A node that `is_gone` is no survivor, but is
+    /// still contacted, since its answer can reveal a split network.
+    pub fn of_files(
+        paths: &[PathBuf],
+        is_gone: impl Fn(&NodeFile) -> bool,
+        output: &Output,
+    ) -> Result<Option<Self>, Failure> {
         // Two tunnels with the same key would take each other's packets.
         let mut files = BTreeMap::new();
         for path in paths {
@@ -90,7 +99,7 @@ impl Entry {
         let (mut answering, mut survivors) = (BTreeSet::new(), Vec::new());
         for (file, (phase, _)) in files {
             answering.insert(file.node_id.clone());
-            if phase == NodePhase::Running && !lost.contains(&file.node_id) {
+            if phase == NodePhase::Running && !is_gone(&file) {
                 survivors.push(file);
             }
         }

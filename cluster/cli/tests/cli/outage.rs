@@ -38,6 +38,10 @@ impl Node {
         Self { address, key }
     }
 
+    fn mark_removed(self, orama: &Orama) {
+        orama.file(&format!(".config/orama/removed/{}", orama_protocol::hex(self.key.as_bytes())), "");
+    }
+
     /// `heard` and `silent` are its peers. Returns a function that counts the keys that it was sent.
     fn start(
         self,
@@ -159,10 +163,25 @@ fn a_removed_node_is_neither_asked_nor_missed_while_it_is_still_a_peer() {
     let orama = operator();
     let [member, removed] = [116, 117].map(|last| Node::enrolled(&orama, last));
     let keys = member.start(LOCKED, VOLUME, &[], &[removed]);
-    orama.file(&format!(".config/orama/removed/{}", orama_protocol::hex(removed.key.as_bytes())), "");
+    removed.mark_removed(&orama);
     let ran = unlock_all(&orama);
     assert_eq!((ran.code, column(&ran, "status"), keys()), (0, vec!["unlocked".to_owned()], 1));
     assert!(!ran.err.contains("has no file"), "{ran:?}");
+}
+
+#[test]
+fn a_removed_node_that_still_runs_is_used_neither_to_recover_nor_to_reconnect() {
+    let orama = operator();
+    let [removed, member] = [118, 119].map(|last| Node::enrolled(&orama, last));
+    let _keys = [removed.start("running", VOLUME, &[], &[]), member.start(LOCKED, VOLUME, &[], &[])];
+    removed.mark_removed(&orama);
+
+    let ran = run(&orama, "cluster recover");
+    assert!(ran.code == 3 && ran.err.contains("no unlocked node answers directly"), "{ran:?}");
+    assert!(ran.err.contains("with 2 files"), "the check for a split network needs both: {ran:?}");
+    let ran = run(&orama, &format!("--json cluster reconnect {}=127.0.0.119", member.address));
+    let [has_member, has_removed] = [member, removed].map(|it| ran.out.contains(&it.address.to_string()));
+    assert!(ran.code == 0 && has_member && !has_removed, "{ran:?}");
 }
 
 #[test]
