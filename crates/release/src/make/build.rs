@@ -121,13 +121,15 @@ pub fn build_with_sbom(
     check_wanted(&manifest, &before, plan.published)?;
     let put = |bytes: &[u8]| folder.put(bytes).map(drop);
     progress("packing the whole release");
-    let full = steps::full(&new, plan.effort, &put).map_err(BuildError::Pieces)?;
+    let packed = |percent| progress(&format!("packed {percent} %"));
+    let compared = |percent| progress(&format!("compared {percent} %"));
+    let full = steps::full(&new, plan.effort, &put, &packed).map_err(BuildError::Pieces)?;
     manifest.recipes = vec![write_recipe(folder, None, &full)?];
     let bases = before.iter().filter(|base| base.manifest.sequence >= plan.minimum);
     for base in bases.take(plan.bases) {
         progress(&format!("comparing with {}", base.manifest.version));
         let old = folder.content(&base.manifest)?;
-        let recipe = steps::from_base(&new, &Base { old: &old, full: &full }, plan.effort, &put);
+        let recipe = steps::from_base(&new, &Base { old: &old, full: &full }, plan.effort, &put, &compared);
         let recipe = recipe.map_err(BuildError::Pieces)?;
         manifest.recipes.push(write_recipe(folder, Some(base.manifest.root.root_hash), &recipe)?);
     }

@@ -1,8 +1,8 @@
 //! Chooses for each chunk of a release the cheapest way to make it, on all processors.
 
 use std::io;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, mpsc};
 
 use zstd::zstd_safe::CParameter;
 
@@ -36,6 +36,9 @@ impl Default for Effort {
 /// Keeps a piece.
 pub(crate) type Put<'a> = &'a (dyn Fn(&[u8]) -> io::Result<()> + Sync);
 
+/// Receives the percentage of the chunks that are done, in steps of ten.
+pub(crate) type Progress<'a> = &'a dyn Fn(usize);
+
 /// The release before, and the recipe from nothing of the new one, whose pieces are there anyway.
 pub(crate) struct Base<'a> {
     pub old: &'a Content,
@@ -49,10 +52,15 @@ struct Maker<'a> {
 }
 
 /// The recipe from nothing.
-pub(crate) fn full(new: &Content, effort: Effort, put: Put<'_>) -> io::Result<Recipe> {
+pub(crate) fn full(
+    new: &Content,
+    effort: Effort,
+    put: Put<'_>,
+    progress: Progress<'_>,
+) -> io::Result<Recipe> {
     let similar = Similar::new(new.stream());
     let maker = Maker { new, effort, put };
-    each_chunk(new, |index| {
+    each_chunk(new, progress, |index| {
         let (chunk, written) = (new.chunk(index), new.layout.chunk(index).start as usize);
         let areas = similar.areas(chunk, written, effort.window_bytes);
         let mut window = Vec::new();
@@ -65,10 +73,16 @@ pub(crate) fn full(new: &Content, effort: Effort, put: Put<'_>) -> io::Result<Re
 }
 
 /// The recipe from a release before.
-pub(crate) fn from_base(new: &Content, base: &Base<'_>, effort: Effort, put: Put<'_>) -> io::Result<Recipe> {
+pub(crate) fn from_base(
+    new: &Content,
+    base: &Base<'_>,
+    effort: Effort,
+    put: Put<'_>,
+    progress: Progress<'_>,
+) -> io::Result<Recipe> {
     let similar = Similar::new(base.old.stream());
     let maker = Maker { new, effort, put };
-    each_chunk(new, |index| maker.step_from(index, base, &similar))
+    each_chunk(new, progress, |index| maker.step_from(index, base, &similar))
 }
 
 impl Maker<'_> {
@@ -139,20 +153,34 @@ impl Maker<'_> {
 }
 
 /// Asks for each chunk how it is made; the order of the answers is that of the chunks.
-fn each_chunk(new: &Content, how: impl Fn(usize) -> io::Result<How> + Sync) -> io::Result<Recipe> {
+fn each_chunk(
+    new: &Content,
+    progress: Progress<'_>,
+    how: impl Fn(usize) -> io::Result<How> + Sync,
+) -> io::Result<Recipe> {
     let next = AtomicUsize::new(0);
     let steps: Vec<Mutex<Option<Step>>> = (0..new.layout.chunks()).map(|_| Mutex::new(None)).collect();
-    let work = || -> io::Result<()> {
+    let work = |done: mpsc::SyncSender<()>| -> io::Result<()> {
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some(step) = steps.get(index) else { return Ok(()) };
             let made = Step { makes: Hash::of(new.chunk(index)), how: how(index)? };
             *step.lock().expect("nobody panics with it") = Some(made);
+            done.send(()).map_err(io::Error::other)?;
         }
     };
     let workers = std::thread::available_parallelism().map_or(1, usize::from).min(8);
     std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..workers).map(|_| scope.spawn(work)).collect();
+        // The channel has room for every chunk, and closes when the last worker ends.
+        let (done, finished) = mpsc::sync_channel(steps.len());
+        let senders = std::iter::repeat_n(done, workers);
+        let workers: Vec<_> = senders.map(|done| scope.spawn(move || work(done))).collect();
+        let tenths = |count: usize| 10 * count / steps.len();
+        for (before, ()) in finished.iter().enumerate() {
+            if tenths(before + 1) > tenths(before) {
+                progress(10 * tenths(before + 1));
+            }
+        }
         workers.into_iter().try_for_each(|worker| {
             worker.join().unwrap_or_else(|_| Err(io::Error::other("a thread panicked")))
         })

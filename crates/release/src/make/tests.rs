@@ -162,6 +162,24 @@ fn damaged_and_swapped_pieces_are_named() {
 }
 
 #[test]
+fn packing_and_comparing_report_their_progress() {
+    let temp = tempfile::tempdir().unwrap();
+    let folder = Folder::new(temp.path());
+    let first = make(&folder, &root(0), plan("1.0.0")).unwrap();
+    assert!(sign(&folder, "1.0.0", &first, 1).is_none());
+
+    let (root, lines) = (root(16), std::cell::RefCell::new(Vec::new()));
+    let progress = |line: &str| lines.borrow_mut().push(line.to_owned());
+    build(&folder, root.clone(), &uki(&root), plan("1.1.0"), &progress).unwrap();
+    // The root has three chunks, and the UKI one.
+    assert_eq!(
+        lines.take().join(", "),
+        "packing the whole release, packed 20 %, packed 50 %, packed 70 %, packed 100 %, \
+         comparing with 1.0.0, compared 20 %, compared 50 %, compared 70 %, compared 100 %"
+    );
+}
+
+#[test]
 fn what_nodes_would_refuse_is_not_built() {
     let temp = tempfile::tempdir().unwrap();
     let folder = Folder::new(temp.path());
