@@ -162,8 +162,8 @@ fn step_for_unhealthy(report: &FleetReport) -> Option<String> {
         ));
     }
     Some(format!(
-        "check at its provider that {id} is on, at {ip}; if it is permanently lost, run `orama node leave {id} --force`; see \
-         docs/runbooks/node-unreachable.md"
+        "check at its provider that {id} is on, at {ip}; if it is permanently lost, run `orama node leave {id} --force`, \
+         or `orama node replace {id} --node-ip IP` with a new machine; see docs/runbooks/node-unreachable.md"
     ))
 }
 
@@ -247,7 +247,7 @@ pub mod tests {
     #[test]
     fn only_a_single_unnamed_node_at_a_dead_one_s_address_may_be_its_reflashed_machine() {
         let is_suggested =
-            |report: &FleetReport| step_for_unhealthy(report).unwrap().contains("node replace");
+            |report: &FleetReport| step_for_unhealthy(report).unwrap().contains("after a reflash");
         let mut report = report(3, 1, 5);
         assert!(!is_suggested(&report));
         report.nodes[1].public_ip = "192.0.2.0".into();
