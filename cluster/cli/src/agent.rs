@@ -10,6 +10,7 @@ use orama_mesh::connector::MeshConnector;
 use orama_protocol::AGENT_PORT;
 use orama_protocol::agent::Status;
 use orama_protocol::states::NodePhase;
+use orama_protocol::update::RELEASE_PORT;
 use serde::Serialize;
 
 pub use self::grace::Grace;
@@ -37,6 +38,8 @@ pub enum TunnelMode {
 
 pub struct NodeAgent {
     client: NodeClient,
+    /// The client for the node's peer port, which uses the same tunnel.
+    as_peer: NodeClient,
 }
 
 impl NodeAgent {
@@ -64,7 +67,13 @@ impl NodeAgent {
         } else {
             NodeClient::in_mesh(MeshConnector { own: own.addr() }, base, token)
         };
-        Ok(Self { client })
+        let as_peer = client.without_token_at(format!("http://{}:{RELEASE_PORT}", file.wg_ip));
+        Ok(Self { client, as_peer })
+    }
+
+    /// Reads a route that the node serves to all of its WireGuard peers.
+    pub fn get_as_peer(&self, path: &str) -> Result<Vec<u8>, CallError> {
+        self.as_peer.get(path)
     }
 
     pub fn get(&self, path: &str) -> Result<Vec<u8>, CallError> {

@@ -24,6 +24,7 @@ use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
+use crate::removed::proof::has_begun;
 use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{suggest, text};
@@ -140,7 +141,7 @@ pub fn after_dismissals<'a>(
     output: &Output,
 ) -> Result<(), Failure> {
     // Older agents have no survey, and recover by themselves.
-    let Some(entry) = Entry::of_files(at, |_| false, output)? else { return Ok(()) };
+    let Some(entry) = Entry::of_files(at, output)? else { return Ok(()) };
     let Ok(survey) = entry.survey() else { return Ok(()) };
     fork::check_registry_can_elect(&survey)?;
     let Ok(plan) = Plan::without_removing(&survey) else { return Ok(()) };
@@ -170,13 +171,6 @@ pub fn after_dismissals<'a>(
 
 fn has_no_leader(survey: &ReplicaSurvey, service: &str) -> bool {
     survey.groups.iter().any(|group| group.service == service && group.leader().is_none())
-}
-
-fn has_begun(recovery: &Recovery, survey: &ReplicaSurvey) -> bool {
-    survey
-        .groups
-        .iter()
-        .any(|group| group.epoch.is_some() && group.epoch.as_ref() == recovery.restart.get(&group.service))
 }
 
 fn is_member(survey: &ReplicaSurvey, node_id: &str) -> bool {

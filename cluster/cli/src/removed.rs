@@ -1,6 +1,8 @@
 //! Remembers the nodes that this CLI has removed, so that no outage waits for them. Their recovery files
 //! stay, as nothing else opens the disk of a node that was forced out.
 
+pub mod proof;
+
 use std::path::PathBuf;
 
 use orama_mesh::PublicKey;

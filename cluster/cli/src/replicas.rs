@@ -62,8 +62,8 @@ pub fn survey(gateway: &Gateway, node_id: &str) -> Result<ReplicaSurvey, Failure
     )
 }
 
-/// The survey of the first control-plane node that gives one and is not one of `except`.
-pub fn any_survey(gateway: &Gateway, except: &[String]) -> Result<ReplicaSurvey, Failure> {
+/// The survey of the first control-plane node that gives one and whose id is not `excluded`.
+pub fn any_survey(gateway: &Gateway, excluded: impl Fn(&str) -> bool) -> Result<ReplicaSurvey, Failure> {
     let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let mut failure = Failure::new(Exit::Unreachable, "cannot list the replicas: no node is reachable")
         .next(format!("see `{}`", suggest::command(&["status"])));
@@ -71,7 +71,7 @@ pub fn any_survey(gateway: &Gateway, except: &[String]) -> Result<ReplicaSurvey,
         report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.reachable && !node.worker)
     {
         match survey(gateway, &node.node_id) {
-            Ok(survey) if !except.contains(&survey.node_id) => return Ok(survey),
+            Ok(survey) if !excluded(&survey.node_id) => return Ok(survey),
             Ok(_) => {}
             Err(other) => failure = other,
         }
@@ -140,7 +140,7 @@ fn compared(
 
 pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
-    let before = any_survey(gateway, &[])?;
+    let before = any_survey(gateway, |_| false)?;
     let (now, is_complete) = compared(gateway, &before, &mut wait)?;
     let survey = without_old_digests(now, &before);
     let (mut rows, mut objects, mut worst) = (Vec::new(), Vec::new(), None);

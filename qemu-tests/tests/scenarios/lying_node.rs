@@ -55,6 +55,7 @@ fn the_other_nodes_keep_their_shares_databases_and_peers() {
     for machine in HONEST {
         assert!(!is_open(owned, machine), "{} still lets the revoked node in", id(machine));
     }
+    is_ignored_by_another_operator(owned);
     revoked.impostor.replace(&SERVERS);
     revoked.send_forgeries(true);
     revoked.replay();
@@ -148,6 +149,13 @@ fn shares(owned: &mut OwnedCluster) -> BTreeMap<usize, Vec<u8>> {
         (*machine, guardian_client::fetch(&network, guardian, &identity, &name).or_fail())
     };
     HONEST[1..].iter().map(fetch).collect()
+}
+
+/// A machine with no record of the revocation learns of it from the dismissal that a member stores.
+fn is_ignored_by_another_operator(owned: &OwnedCluster) {
+    std::fs::remove_dir_all(owned.fleet.folder().join("orama/removed")).or_fail();
+    let refused = owned.orama::<Value>(&["cluster", "recover", "--dry-run"]).expect_err("there is quorum");
+    assert!(refused.message().contains(&format!("ignoring {}", id(REVOKED))), "{refused}");
 }
 
 /// Whether the revoked node reaches this one's agent.

@@ -43,6 +43,12 @@ fn the_survivors_are_recovered_and_the_lost_voters_change_nothing_when_they_retu
         }
     });
     drop(returned);
+    // Another operator's machine has no record of the removals, and the lost nodes have the lowest addresses.
+    std::fs::remove_dir_all(six.owned.fleet.folder().join("orama/removed")).or_fail();
+    let refused =
+        six.owned.orama::<Value>(&["cluster", "recover", "--dry-run"]).expect_err("there is quorum");
+    let is_ignored = |machine: &usize| refused.message().contains(&format!("ignoring {}", six.ids[*machine]));
+    assert!(LOST.iter().all(is_ignored) && refused.message().contains("it has quorum"), "{refused}");
     six.share_a_database(&SURVIVORS);
     six.owned.wait_healthy(SURVIVORS.len());
     six.owned.told("the removed voters have returned, and every acknowledged write is there");

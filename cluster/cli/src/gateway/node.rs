@@ -33,6 +33,11 @@ impl NodeClient {
         Self { client: Client::new(agent, base, None), token: Some(token) }
     }
 
+    /// A client for another server of the same node. It shares the connector, and sends no token.
+    pub fn without_token_at(&self, base: String) -> Self {
+        Self { client: Client::new(self.client.agent.clone(), base, None), token: None }
+    }
+
     pub fn get(&self, path: &str) -> Result<Vec<u8>, CallError> {
         self.client.get(path, self.token.as_ref())
     }

@@ -3,6 +3,7 @@
 pub(super) mod preview;
 
 use std::cell::OnceCell;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use orama_protocol::errors::ErrorCode;
@@ -19,7 +20,7 @@ use crate::removed::Removal;
 use crate::selection::Node;
 use crate::wait::Wait;
 use crate::wallet::Wallet;
-use crate::{fleet, suggest, text};
+use crate::{fleet, node_file, suggest, text};
 
 const PATH: &str = "/v1/node/leave";
 /// Between two polls: a reshare takes seconds.
@@ -97,7 +98,8 @@ fn remove<'a>(
     let limit = Duration::from_secs(args.wait);
     let mut wait = Wait::up_to(limit).every(PAUSE);
     if !args.at.is_empty() {
-        for path in &args.at {
+        let others = files_of_others(args, &node_id)?;
+        for path in &others {
             known = dismissal::tell(path, &node_id, wallet()?, output)?.or(known);
         }
         if args.no_wait {
@@ -111,7 +113,7 @@ fn remove<'a>(
             );
             return Ok(());
         }
-        crate::recover::after_dismissals(&args.at, wallet, output)?;
+        crate::recover::after_dismissals(&others, wallet, output)?;
         until_led(&node_id, &mut wait, gateway)?;
     }
     output.progress(&format!("asking the gateway to remove {node_id}"));
@@ -157,6 +159,22 @@ fn remove<'a>(
         return Ok(());
     }
     follow(&node_id, Some(progress), limit, gateway, output)
+}
+
+/// Returns the files given with `--at` without those of the leaving node, which cannot drop itself.
+fn files_of_others(args: &LeaveArgs, leaver: &str) -> Result<Vec<PathBuf>, Failure> {
+    let mut others = Vec::new();
+    for path in &args.at {
+        if node_file::read_path(path)?.node_id != leaver {
+            others.push(path.clone());
+        }
+    }
+    // With `--no-wait` no gateway is asked either, so nothing would be removed.
+    if others.is_empty() && args.no_wait {
+        let what = format!("cannot remove {leaver}: --at names only that node's own file");
+        return Err(Failure::new(Exit::Usage, what).next("give the files of the nodes that stay"));
+    }
+    Ok(others)
 }
 
 /// Waits until a gateway accepts requests again.

@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use orama_mesh::PublicKey;
 use orama_protocol::agent::WireguardPeerStatus;
 use orama_protocol::peers::{ENDPOINTS_PATH, Endpoints, PeerEndpoint, is_heard};
 use orama_protocol::states::NodePhase;
@@ -20,6 +21,7 @@ use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::node_file::NodeFile;
 use crate::output::{Output, on_this_cluster};
+use crate::removed::proof;
 use crate::text;
 use crate::wait::Wait;
 
@@ -52,6 +54,7 @@ struct Move {
 
 /// What one node answered.
 struct Visit {
+    key: PublicKey,
     wg_ip: Ipv4Addr,
     phase: NodePhase,
     /// The moved nodes that it has a handshake with, and those that it knows and has none with.
@@ -77,11 +80,18 @@ pub fn run(args: &ReconnectArgs, connection: &Connection, output: &Output) -> Re
         return Err(Failure::new(Exit::Usage, what).next("give each node one address"));
     }
     let local = local::Local::read(args, connection)?;
-    let (files, begun, mut said) = (local.nodes(), Instant::now(), BTreeSet::new());
+    let (mut files, begun, mut said) = (local.nodes(), Instant::now(), BTreeSet::new());
     output.progress(&format!("contacting {} nodes", files.len()));
     let wait = Wait::up_to(Duration::from_secs(args.wait)).every(LOOK_EVERY);
+    let mut asked_for_removals = Vec::new();
     let (visits, problems) = loop {
-        let (visits, failures) = visit_all(&files, args, begun);
+        let (mut visits, failures) = visit_all(&files, args, begun);
+        // A node that has answered or unlocked since the last round may know of further removals.
+        let answering = Vec::from_iter(visits.iter().map(|visit| (visit.key, visit.phase.clone())));
+        if answering != asked_for_removals && !problems(&visits, &failures).is_empty() {
+            asked_for_removals = answering;
+            drop_removed(&mut files, &mut visits, args.tunnel, output);
+        }
         refuse_strangers(&visits, &args.moves)?;
         let problems = problems(&visits, &failures);
         let notes = failures.iter().map(|failure| failure.what().to_owned()).chain(problems.clone());
@@ -103,6 +113,20 @@ pub fn run(args: &ReconnectArgs, connection: &Connection, output: &Output) -> Re
     }
     report(&visits, &confirmed, output);
     Ok(())
+}
+
+/// A removed node that still runs never hears its former peers, so the command must not wait for it.
+fn drop_removed(files: &mut Vec<&NodeFile>, visits: &mut Vec<Visit>, tunnel: TunnelMode, output: &Output) {
+    let has_answered = |file: &&NodeFile| visits.iter().any(|visit| visit.key == file.wireguard_public_key);
+    let removed = proof::removed_among(&Vec::from_iter(files.iter().copied().filter(has_answered)), tunnel);
+    // Two sides that have removed each other cannot be told apart here.
+    if removed.len() == visits.len() {
+        return;
+    }
+    for file in files.extract_if(.., |file| removed.contains(&file.wireguard_public_key)) {
+        output.progress(&proof::ignoring(file));
+    }
+    visits.retain(|visit| !removed.contains(&visit.key));
 }
 
 fn visit_all(files: &[&NodeFile], args: &ReconnectArgs, begun: Instant) -> (Vec<Visit>, Vec<Failure>) {
@@ -130,8 +154,8 @@ fn visit(file: &NodeFile, args: &ReconnectArgs, begun: Instant) -> Result<Visit,
         || peers.iter().filter(|peer| peer.endpoint.is_some() && !peer.allowed_ips.contains(&own_tunnel));
     let has_moved = args.moves.iter().any(|moved| moved.wg_ip == file.wg_ip);
     let is_cut_off = has_moved && called().next().is_some() && !called().any(is_heard);
-    let mut visit =
-        Visit { wg_ip: file.wg_ip, phase: status.phase, heard: vec![], unheard: vec![], is_cut_off };
+    let (key, wg_ip) = (file.wireguard_public_key, file.wg_ip);
+    let mut visit = Visit { key, wg_ip, phase: status.phase, heard: vec![], unheard: vec![], is_cut_off };
     let mut endpoints = Vec::new();
     for moved in &args.moves {
         let address = format!("{}/32", moved.wg_ip);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::thread;
 
+use orama_mesh::PublicKey;
 use orama_protocol::agent::Status;
 use orama_protocol::replicas::{AGENT_REPLICAS_PATH, Recovery, ReplicaSurvey};
 use orama_protocol::statement::{
@@ -17,7 +18,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
 use crate::node_file::{self, NodeFile};
 use crate::output::Output;
-use crate::removed::is_removed;
+use crate::removed::{is_removed, proof};
 use crate::wallet::Wallet;
 use crate::{replicas, statement, text};
 
@@ -34,47 +35,26 @@ enum Way {
     Gateway(Box<Gateway>),
 }
 
-impl Entry {
-    pub fn find(
-        at: &[PathBuf],
-        lost: &[String],
-        connection: &Connection,
-        output: &Output,
-    ) -> Result<Self, Failure> {
-        let mut paths = at.to_vec();
-        let environment = at.is_empty().then(|| connection.target().ok()?.environment).flatten();
-        if let Some(environment) = &environment {
-            let files =
-                node_file::read_all(&environment.folder, ["nodes", "recovery"], |why| output.warning(why));
-            paths.extend(files.into_iter().map(|(path, _)| path));
-        }
-        // A node that was forced out may still run, and would report all members as unreachable.
-        let is_gone = |file: &NodeFile| {
-            lost.contains(&file.node_id)
-                || environment.as_ref().is_some_and(|it| is_removed(it, file.wireguard_public_key))
-        };
-        if let Some(entry) = Self::of_files(&paths, is_gone, output)? {
-            return Ok(entry);
-        }
-        let through_gateway = || {
-            let gateway = connection.with_key()?.for_diagnosis();
-            let node_id = replicas::any_survey(&gateway, lost)?.node_id;
-            Ok(Self { node_id, way: Way::Gateway(Box::new(gateway)), answering: BTreeSet::new() })
-        };
-        through_gateway().map_err(|why: Failure| {
-            let what = format!("cannot recover: no unlocked node answers directly, and {}", why.what());
-            Failure::new(Exit::Unreachable, what)
-                .next("unlock a survivor, and give its node or recovery file with --at")
-        })
-    }
+/// What contacting the nodes with their files has shown.
+#[derive(Default)]
+struct Contacted {
+    /// The unlocked nodes that may serve as the entry, control-plane nodes first.
+    survivors: Vec<NodeFile>,
+    /// The ids of the nodes that answered, apart from those with a signed removal.
+    answering: BTreeSet<String>,
+    /// The WireGuard keys of the nodes with a signed removal.
+    removed: BTreeSet<PublicKey>,
+}
 
-    /// Returns `None` if no file leads to an unlocked survivor. A node that `is_gone` is no survivor, but is
-    /// still contacted, since its answer can reveal a split network.
-    pub fn of_files(
+impl Contacted {
+    /// A node that was forced out may still run, and reports all members as unreachable. So a node is no
+    /// survivor if another one has its signed removal, or if it `is_gone`. In the second case it still counts
+    /// as answering, which can reveal a split network.
+    fn with(
         paths: &[PathBuf],
         is_gone: impl Fn(&NodeFile) -> bool,
         output: &Output,
-    ) -> Result<Option<Self>, Failure> {
+    ) -> Result<Self, Failure> {
         // Two tunnels with the same key would take each other's packets.
         let mut files = BTreeMap::new();
         for path in paths {
@@ -96,19 +76,83 @@ impl Entry {
             Vec::from_iter(files.into_values().zip(phases).filter_map(|(file, it)| Some((file, it?))));
         // A worker knows nothing of the registry's replicas.
         files.sort_by_key(|(_, (_, has_registry))| !has_registry);
-        let (mut answering, mut survivors) = (BTreeSet::new(), Vec::new());
+        let removed =
+            proof::removed_among(&Vec::from_iter(files.iter().map(|(file, _)| file)), TunnelMode::Auto);
+        let mut contacted = Self { removed, ..Self::default() };
         for (file, (phase, _)) in files {
-            answering.insert(file.node_id.clone());
-            if phase == NodePhase::Running && !is_gone(&file) {
-                survivors.push(file);
+            let is_proven = contacted.removed.contains(&file.wireguard_public_key);
+            if !is_proven {
+                contacted.answering.insert(file.node_id.clone());
+            }
+            if is_proven || is_gone(&file) {
+                output.progress(&proof::ignoring(&file));
+            } else if phase == NodePhase::Running {
+                contacted.survivors.push(file);
             }
         }
-        if survivors.is_empty() {
+        Ok(contacted)
+    }
+
+    fn into_entry(mut self) -> Result<Option<Entry>, Failure> {
+        if self.survivors.is_empty() {
             return Ok(None);
         }
-        let first = survivors.remove(0);
-        let way = Way::Direct(NodeAgent::of(&first, TunnelMode::Auto)?, survivors);
-        Ok(Some(Self { node_id: first.node_id, way, answering }))
+        let first = self.survivors.remove(0);
+        let way = Way::Direct(NodeAgent::of(&first, TunnelMode::Auto)?, self.survivors);
+        Ok(Some(Entry { node_id: first.node_id, way, answering: self.answering }))
+    }
+}
+
+fn status_of(node_id: &str, gateway: &Gateway) -> Result<Status, Failure> {
+    gateway
+        .read(&format!("/v1/node/status?node_id={node_id}"), &format!("cannot get the status of {node_id}"))
+}
+
+fn key_of(node_id: &str, gateway: &Gateway) -> Option<PublicKey> {
+    status_of(node_id, gateway).ok()?.wireguard?.public_key.parse().ok()
+}
+
+impl Entry {
+    pub fn find(
+        at: &[PathBuf],
+        lost: &[String],
+        connection: &Connection,
+        output: &Output,
+    ) -> Result<Self, Failure> {
+        let mut paths = at.to_vec();
+        let environment = connection.target().ok().and_then(|target| target.environment);
+        if let Some(environment) = environment.as_ref().filter(|_| at.is_empty()) {
+            let files =
+                node_file::read_all(&environment.folder, ["nodes", "recovery"], |why| output.warning(why));
+            paths.extend(files.into_iter().map(|(path, _)| path));
+        }
+        let is_marked = |key| environment.as_ref().is_some_and(|it| is_removed(it, key));
+        let is_gone = |file: &NodeFile| lost.contains(&file.node_id) || is_marked(file.wireguard_public_key);
+        let contacted = Contacted::with(&paths, is_gone, output)?;
+        let (removed, answering) = (contacted.removed.clone(), contacted.answering.clone());
+        if let Some(entry) = contacted.into_entry()? {
+            return Ok(entry);
+        }
+        let through_gateway = || {
+            let gateway = connection.with_key()?.for_diagnosis();
+            // The gateway that answers may run on a removed node. Its id may have been reused, but not its key.
+            let is_excluded = |node_id: &str| {
+                lost.iter().any(|it| it == node_id)
+                    || key_of(node_id, &gateway).is_some_and(|key| removed.contains(&key) || is_marked(key))
+            };
+            let node_id = replicas::any_survey(&gateway, is_excluded)?.node_id;
+            Ok(Self { node_id, way: Way::Gateway(Box::new(gateway)), answering })
+        };
+        through_gateway().map_err(|why: Failure| {
+            let what = format!("cannot recover: no unlocked node answers directly, and {}", why.what());
+            Failure::new(Exit::Unreachable, what)
+                .next("unlock a survivor, and give its node or recovery file with --at")
+        })
+    }
+
+    /// Returns `None` if no file leads to an unlocked survivor.
+    pub fn of_files(paths: &[PathBuf], output: &Output) -> Result<Option<Self>, Failure> {
+        Contacted::with(paths, |_| false, output)?.into_entry()
     }
 
     pub fn answering(&self) -> &BTreeSet<String> {
@@ -135,11 +179,9 @@ impl Entry {
     /// The WireGuard keys of its peers, by node id.
     pub fn peer_keys(&self) -> Result<BTreeMap<String, String>, Failure> {
         let doing = format!("cannot get the status of {}", self.node_id);
-        let status: Status = match &self.way {
+        let status = match &self.way {
             Way::Direct(agent, _) => agent.status().map_err(|error| failure(error, &doing))?,
-            Way::Gateway(gateway) => {
-                gateway.read(&format!("/v1/node/status?node_id={}", self.node_id), &doing)?
-            }
+            Way::Gateway(gateway) => status_of(&self.node_id, gateway)?,
         };
         let peers = status.wireguard.into_iter().flat_map(|wireguard| wireguard.peers);
         let named = peers.filter_map(|peer| {

@@ -81,7 +81,11 @@ impl<'a> Plan<'a> {
             return Err(refuse(
                 Exit::Failed,
                 &why,
-                format!("repair the network; to give the node up, add --lost {node_id}"),
+                format!(
+                    "repair the network, or unlock {node_id} if {} was removed earlier; to give {node_id} \
+                     up, add --lost {node_id}",
+                    text::printable(&survey.node_id, 64)
+                ),
             ));
         }
         Ok(plan)

@@ -1,17 +1,20 @@
 //! No gateway answers: what the CLI learns from nodes that are played on loopback, and `orama node unlock --all`.
 
+mod removed;
+
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_policy::Common;
+use orama_protocol::AGENT_PORT;
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, seal_key};
 use serde_json::{Value, json};
 
 use crate::recovery::{VOLUME, node_address, owner};
-use crate::support::{Orama, Ran, Request, closed_port, ok, serve};
+use crate::support::{Answer, Orama, Ran, Request, closed_port, error, ok, serve};
 
 const LOCKED: &str = "waiting-for-owner";
 
@@ -42,14 +45,11 @@ impl Node {
         orama.file(&format!(".config/orama/removed/{}", orama_protocol::hex(self.key.as_bytes())), "");
     }
 
-    /// `heard` and `silent` are its peers. Returns a function that counts the keys that it was sent.
-    fn start(
-        self,
-        phase: &str,
-        volume: &'static str,
-        heard: &[Self],
-        silent: &[Self],
-    ) -> Box<dyn Fn() -> usize> {
+    fn id(self) -> String {
+        orama_protocol::node_id(self.address)
+    }
+
+    fn status(phase: &str, heard: &[Self], silent: &[Self]) -> Value {
         let peer = |node: &Self, seconds: Option<u64>| {
             json!({
                 "public_key": node.key.to_string(), "endpoint": "127.0.0.1:51820", "rx_bytes": 0, "tx_bytes": 0,
@@ -58,13 +58,38 @@ impl Node {
         };
         let peers =
             heard.iter().map(|node| peer(node, Some(1))).chain(silent.iter().map(|node| peer(node, None)));
-        let status = json!({
+        json!({
             "version": "1", "phase": phase, "reason": "", "healthy": phase == "running", "uptime_seconds": 1,
             "slot": "a", "alarms": [], "services": {}, "update": "",
             "wireguard": { "address": "", "public_key": "", "peers": Vec::from_iter(peers) },
             "agent": { "version": "1", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} },
+        })
+    }
+
+    /// Serves one of its ports, and returns the log of requests.
+    fn listen(
+        self,
+        port: u16,
+        answer: impl Fn(&Request, usize) -> Answer + Send + 'static,
+    ) -> Arc<Mutex<Vec<Request>>> {
+        let listener = TcpListener::bind((self.address, port)).unwrap();
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let seen = Arc::clone(&requests);
+        std::thread::spawn(move || {
+            listener.incoming().flatten().for_each(|stream| serve(stream, &answer, &seen))
         });
-        let node_id = format!("node-{}", self.address);
+        requests
+    }
+
+    /// `heard` and `silent` are its peers. Returns a function that counts the keys that it was sent.
+    fn start(
+        self,
+        phase: &str,
+        volume: &'static str,
+        heard: &[Self],
+        silent: &[Self],
+    ) -> Box<dyn Fn() -> usize> {
+        let (status, node_id) = (Self::status(phase, heard, silent), self.id());
         let answer = move |request: &Request, _: usize| {
             let body = match request.line.as_str() {
                 "GET /v1/agent/status" => status.clone(),
@@ -75,16 +100,12 @@ impl Node {
                     { "name": "dns", "target": "resolver", "result": "failed", "detail": "", "fix": "open port 53" },
                 ] }),
                 "POST /v1/agent/unlock" => json!({ "status": "unlocking" }),
+                "GET /v1/agent/statements?full=true" => return error(404, "not found"),
                 other => panic!("{other}"),
             };
             ok(&body.to_string())
         };
-        let listener = TcpListener::bind((self.address, 9998)).unwrap();
-        let requests = Arc::new(Mutex::new(Vec::<Request>::new()));
-        let seen = Arc::clone(&requests);
-        std::thread::spawn(move || {
-            listener.incoming().flatten().for_each(|stream| serve(stream, &answer, &seen))
-        });
+        let requests = self.listen(AGENT_PORT, answer);
         Box::new(move || {
             requests.lock().unwrap().iter().filter(|request| request.line.starts_with("POST")).count()
         })
@@ -167,21 +188,6 @@ fn a_removed_node_is_neither_asked_nor_missed_while_it_is_still_a_peer() {
     let ran = unlock_all(&orama);
     assert_eq!((ran.code, column(&ran, "status"), keys()), (0, vec!["unlocked".to_owned()], 1));
     assert!(!ran.err.contains("has no file"), "{ran:?}");
-}
-
-#[test]
-fn a_removed_node_that_still_runs_is_used_neither_to_recover_nor_to_reconnect() {
-    let orama = operator();
-    let [removed, member] = [118, 119].map(|last| Node::enrolled(&orama, last));
-    let _keys = [removed.start("running", VOLUME, &[], &[]), member.start(LOCKED, VOLUME, &[], &[])];
-    removed.mark_removed(&orama);
-
-    let ran = run(&orama, "cluster recover");
-    assert!(ran.code == 3 && ran.err.contains("no unlocked node answers directly"), "{ran:?}");
-    assert!(ran.err.contains("with 2 files"), "the check for a split network needs both: {ran:?}");
-    let ran = run(&orama, &format!("--json cluster reconnect {}=127.0.0.119", member.address));
-    let [has_member, has_removed] = [member, removed].map(|it| ran.out.contains(&it.address.to_string()));
-    assert!(ran.code == 0 && has_member && !has_removed, "{ran:?}");
 }
 
 #[test]

@@ -29,6 +29,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::CallError;
 use crate::node_file::{self, NodeFile, read_path};
 use crate::output::Output;
+use crate::removed::is_removed;
 use crate::wait::Wait;
 use crate::wallet::{Wallet, WalletArgs};
 use crate::{gateway, text};
@@ -73,10 +74,15 @@ pub fn run(args: UnlockArgs, connection: &Connection, output: &Output) -> Result
     let (Some(node_ip), false) = (args.node_ip, args.all) else { return all::run(&args, connection, output) };
     let path = args.recovery.clone().map_or_else(|| find(&args, node_ip, connection), Ok)?;
     let mut file = read_path(&path)?;
-    if let Some(environment) =
-        Environment::all().iter().find(|environment| has_wallet_for(environment, &file))
-    {
+    let environments = Environment::all();
+    if let Some(environment) = environments.iter().find(|environment| has_wallet_for(environment, &file)) {
         connection.use_wallet_of(environment);
+    }
+    if environments.iter().any(|environment| is_removed(environment, file.wireguard_public_key)) {
+        args.consent.ask_or_warn(&format!(
+            "{} was removed from its cluster, and whoever has that machine will be able to read its disk",
+            file.node_id
+        ))?;
     }
     connection.use_wallet_beside(&path);
     // It may have moved since it was enrolled.
