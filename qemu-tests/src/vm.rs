@@ -221,7 +221,10 @@ impl Machine {
             memory: None,
         };
         copy(image, &machine.disk())?;
-        machine.reset_firmware()?;
+        // A process node has no firmware, and OVMF is not installed for its tier.
+        if machine.backend == Backend::Qemu {
+            machine.reset_firmware()?;
+        }
         Ok(machine)
     }
 
