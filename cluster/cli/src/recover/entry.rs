@@ -31,7 +31,7 @@ pub struct Entry {
 
 enum Way {
     /// The files of the other unlocked survivors come second.
-    Direct(NodeAgent, Vec<NodeFile>),
+    Direct(Box<NodeAgent>, Vec<NodeFile>),
     Gateway(Box<Gateway>),
 }
 
@@ -98,7 +98,7 @@ impl Contacted {
             return Ok(None);
         }
         let first = self.survivors.remove(0);
-        let way = Way::Direct(NodeAgent::of(&first, TunnelMode::Auto)?, self.survivors);
+        let way = Way::Direct(Box::new(NodeAgent::of(&first, TunnelMode::Auto)?), self.survivors);
         Ok(Some(Entry { node_id: first.node_id, way, answering: self.answering }))
     }
 }
@@ -213,7 +213,7 @@ impl Entry {
         output: &Output,
     ) -> Result<(), Failure> {
         let (agent, others) = match &self.way {
-            Way::Direct(agent, others) => (agent, others),
+            Way::Direct(agent, others) => (agent.as_ref(), others),
             Way::Gateway(gateway) => {
                 return statement::submit_with(gateway, recovery, wallet, output).map(drop);
             }
