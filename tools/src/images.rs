@@ -77,6 +77,10 @@ const NO_WAVE_PAUSE: &str = "[updates]\nwave_pause_minutes = 0\n";
 const PATIENT_RAFT: &str =
     r#""-raft-timeout", "4s", "-raft-election-timeout", "4s", "-raft-leader-lease-timeout", "4s", "#;
 
+/// With the short timers of process nodes, a scenario can make a node reshare five times a minute. That exceeds
+/// the default rate limit, and the disruption budget then counts the node's guardians as missing.
+const HIGH_RATE_LIMIT: &str = r#""--requests-per-minute", "600", "#;
+
 #[derive(Debug, thiserror::Error)]
 pub enum ImagesError {
     #[error("cannot build the image")]
@@ -290,6 +294,9 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::Oldest
         | Kind::UnsignedNext
         | Kind::SignedNext => {}
+    }
+    if matches!(kind, Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed) {
+        edit(&policies.join("vault-guardian.toml"), "arguments = [\"serve\", ", HIGH_RATE_LIMIT)?;
     }
     let agent_toml = out.with_extension("agent.toml");
     let parts: &[&str] = match kind {

@@ -62,6 +62,9 @@ struct Serve {
     /// Allow 0.0.0.0 and ::, which expose the API to every network
     #[arg(long)]
     listen_anywhere: bool,
+    /// Rate limit for each client address; the default is 120
+    #[arg(long, value_name = "COUNT")]
+    requests_per_minute: Option<u32>,
     /// Time without a heartbeat after which a node counts as absent, such as 15m
     #[arg(long, value_name = "TIME")]
     window: Option<String>,
@@ -107,10 +110,11 @@ fn run(arguments: Serve) -> Result<(), Box<dyn Error>> {
         operator_token_sha256: arguments.operator_token_sha256,
         mesh_control: arguments.mesh_control,
     };
-    let file = match config {
+    let mut file = match config {
         Some(path) => FileConfig::parse(&read_config(&path)?)?,
         None => FileConfig::default(),
     };
+    file.requests_per_minute = arguments.requests_per_minute.or(file.requests_per_minute);
     let config = file.complete(listen, listen_anywhere, place, more)?;
     let kept = match &config.store {
         StorePlace::Files(data) => format!("in {}", data.display()),

@@ -46,9 +46,13 @@ fn start(data: &Path) -> Program {
 }
 
 fn start_with(store: &str, place: &Path, log: &str) -> Program {
+    start_with_flags(&[store, place.to_str().unwrap()], log)
+}
+
+fn start_with_flags(flags: &[&str], log: &str) -> Program {
     let mut child = Command::new(PROGRAM)
-        .args(["serve", "--listen", "127.0.0.1:0", store])
-        .arg(place)
+        .args(["serve", "--listen", "127.0.0.1:0"])
+        .args(flags)
         .env_clear()
         .env("RUST_LOG", log)
         .stderr(Stdio::piped())
@@ -222,4 +226,16 @@ fn a_killed_guardian_keeps_its_secrets_and_a_terminated_one_says_goodbye() {
     for secret in [share.as_str(), &token, token.rsplit(':').next().unwrap(), &identity('a')] {
         assert!(!log.contains(secret), "the log holds {secret}:\n{log}");
     }
+}
+
+#[test]
+fn the_rate_limit_of_the_command_line_replaces_that_of_the_file() {
+    let (data, other) = (folder(), folder());
+    let config = other.path().join("guardian.toml");
+    std::fs::write(&config, "requests_per_minute = 1").unwrap();
+    let [data, config] = [data.path(), &config].map(|path| path.to_str().unwrap());
+    let program =
+        start_with_flags(&["--data", data, "--config", config, "--requests-per-minute", "2"], "info");
+    let statuses = [(); 3].map(|()| request(program.address, "GET", "/v2/vault/secrets", None, b"").status);
+    assert_eq!(statuses, [401, 401, 429]);
 }
