@@ -12,6 +12,7 @@ use orama_protocol::claim::UNCLAIMED_STATUS;
 use orama_protocol::cluster::{LABEL_CHANGE_PATH, LabelChange};
 use orama_protocol::enroll::RegistrationCode;
 use orama_protocol::gateway::{FleetReport, NodeReport};
+use orama_release::version;
 use serde_json::json;
 
 use self::plan::{Plan, Start};
@@ -101,7 +102,11 @@ pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Resu
     let new = cluster.enroll(args.node_ip, &step).map_err(resumes)?;
     plan.check_successor(&new)?;
     let members = config::nodes(&gateway).map_err(resumes)?;
-    check_role(Node::named(&new).find(&members)?, plan.worker, old)?;
+    let enrolled = Node::named(&new).find(&members)?;
+    check_role(enrolled, plan.worker, old)?;
+    if let Some(warning) = older_release(enrolled, &members) {
+        output.warning(&warning);
+    }
     take_over(args, &plan, (&new, is_resumed), &opened, &gateway, &step).map_err(resumes)?;
     let json = json!({
         "status": "replaced", "node_id": new, "replaced": old, "name": plan.name, "labels": plan.labels,
@@ -169,6 +174,19 @@ fn check_role(new: &NodeReport, is_worker: bool, old: &str) -> Result<(), Failur
         printable(old, 64)
     );
     Err(Failure::new(Exit::Failed, what).next(format!("run `{change}`, then this command again")))
+}
+
+/// Returns a warning if the new node's image is older than the release of another node.
+fn older_release(new: &NodeReport, members: &FleetReport) -> Option<String> {
+    let versions = fleet::nodes(members).filter(|node| node.reachable).map(|node| node.version.as_str());
+    let newest = versions.max_by(|a, b| version::compare(a, b))?;
+    (new.reachable && version::compare(&new.version, newest).is_lt()).then(|| {
+        let [id, runs, newest] = [new.node_id.as_str(), &new.version, newest].map(|text| printable(text, 64));
+        format!(
+            "{id} runs release {runs}, and may lack the services of release {newest}; \
+             update it before you restore one of them: see docs/operate/updates.md"
+        )
+    })
 }
 
 fn question(args: &ReplaceArgs, old: &NodeReport, successor: Option<&NodeReport>) -> String {
@@ -239,6 +257,22 @@ impl ReplaceArgs {
             recovery: None,
             worker,
             genesis: GenesisArgs::joining(self.wallet.clone()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_release_older_than_another_nodes_is_warned_of() {
+        for (new, other, warns) in
+            [("1.9.0", "1.10.0", true), ("1.9.0", "1.9.0", false), ("1.10.0", "1.9.0", false)]
+        {
+            let mut members = fleet::tests::report(2, 0, 5);
+            (members.nodes[0].version, members.nodes[1].version) = (new.into(), other.into());
+            assert_eq!(older_release(&members.nodes[0], &members).is_some(), warns, "{new} beside {other}");
         }
     }
 }
