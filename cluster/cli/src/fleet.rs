@@ -273,6 +273,13 @@ pub mod tests {
     }
 
     #[test]
+    fn a_report_of_only_workers_says_nothing_about_redundancy() {
+        let mut report = report(1, 0, 5);
+        report.nodes[0].worker = true;
+        assert_eq!(verdict(&report), "1 of 1 nodes healthy");
+    }
+
+    #[test]
     fn the_services_of_a_locked_node_are_not_called_healthy() {
         let mut node = report(1, 0, 5).nodes.remove(0);
         assert_eq!(orama_protocol::fleet::row(&node)[5], "all healthy");

@@ -32,6 +32,8 @@ pub fn verdict(report: &FleetReport) -> String {
     match &report.degraded {
         // The outage has already begun, so how many more nodes may fail says nothing.
         Some(why) => format!("DEGRADED: {}; {well} of {all} nodes healthy", one_line(why)),
+        // A key that is limited to some workers sees too little of the cluster to judge its redundancy.
+        None if nodes(report).all(|node| node.worker) => format!("{well} of {all} nodes healthy"),
         None => format!("{well} of {all} nodes healthy, {may_fail}"),
     }
 }

@@ -20,7 +20,10 @@ const UNCONFIRMED_MAX: usize = 16;
 /// Why it is not known whom a decision is about.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OwnerProblem {
-    #[error("no reachable guardian holds a share of {0}; `orama monitor report` shows which are reachable")]
+    #[error(
+        "no reachable guardian holds a share of {0}, which is normal if only the owner's wallet unlocks it; \
+         `orama monitor report` shows who keeps its key, and which guardians are reachable"
+    )]
     Unknown(String),
     #[error("the guardians disagree about who {0} is; nothing was decided")]
     Disagree(String),
