@@ -8,7 +8,8 @@ use std::time::Duration;
 use clap::ValueEnum;
 use orama_mesh::connector::MeshConnector;
 use orama_protocol::AGENT_PORT;
-use orama_protocol::agent::Status;
+use orama_protocol::agent::{Status, WireguardStatus};
+use orama_protocol::statement::{AGENT_STATEMENTS_PATH, NodeStatements};
 use orama_protocol::states::NodePhase;
 use orama_protocol::update::RELEASE_PORT;
 use serde::Serialize;
@@ -96,6 +97,12 @@ impl NodeAgent {
         gateway::decode(STATUS_PATH, &self.client.get_within(STATUS_PATH, limit)?)
     }
 
+    /// Returns the owner's statements that the node stores, with their bodies. They are not verified.
+    pub fn statements(&self) -> Result<NodeStatements, CallError> {
+        let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
+        gateway::decode(&path, &self.get(&path)?)
+    }
+
     /// Polls until the node is running and healthy, apart from added services, and reports each new phase.
     pub fn until_running(&self, node_id: &str, wait: Duration) -> Result<Status, Failure> {
         let (mut waiting, mut grace) = (Wait::up_to(wait).every(LOOK_EVERY), Grace::default());
@@ -130,6 +137,19 @@ impl NodeAgent {
             }
         }
     }
+}
+
+/// Returns the node's mesh interface. A status lacks it if the agent could not read it, which must not
+/// be taken for a node without peers.
+pub fn interface(status: Status, node_id: &str) -> Result<WireguardStatus, Failure> {
+    status.wireguard.ok_or_else(|| {
+        let node_id = text::printable(node_id, 64);
+        Failure::new(
+            Exit::Failed,
+            format!("cannot read the mesh of {node_id}: it reports no WireGuard interface"),
+        )
+        .next("run this command again")
+    })
 }
 
 /// A failed call to a node, with the next step.

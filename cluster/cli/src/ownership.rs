@@ -2,7 +2,6 @@
 //! if they contain a trusted wallet.
 
 use orama_protocol::owner::{OWNER_PATH, Successions};
-use orama_protocol::statement::{AGENT_STATEMENTS_PATH, NodeStatements};
 use orama_wallet::Address;
 use orama_wallet::owner::{KIND, Owner};
 use orama_wallet::statement::Certificate;
@@ -39,8 +38,7 @@ pub fn at_node(agent: &NodeAgent, wallet: &Address) -> Result<Owner, Failure> {
 
 /// Unverified. `None` before the first succession.
 pub fn successions_at_node(agent: &NodeAgent) -> Result<Option<String>, Failure> {
-    let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
-    match agent.get(&path).and_then(|body| gateway::decode::<NodeStatements>(&path, &body)) {
+    match agent.statements() {
         Ok(report) => Ok(report.statements.into_iter().find(|held| held.kind == KIND).map(|held| held.body)),
         Err(CallError::Status { status: 404, .. }) => Ok(None),
         Err(error) => Err(failure(error, "cannot ask the node who owns it")),

@@ -62,17 +62,19 @@ pub fn survey(gateway: &Gateway, node_id: &str) -> Result<ReplicaSurvey, Failure
     )
 }
 
-/// The survey of the first control-plane node that gives one and whose id is not `excluded`.
-pub fn any_survey(gateway: &Gateway, excluded: impl Fn(&str) -> bool) -> Result<ReplicaSurvey, Failure> {
+/// Returns the id and the survey of the first control-plane node that passes `check` and gives one.
+pub fn any_survey(
+    gateway: &Gateway,
+    check: impl Fn(&str) -> Result<(), Failure>,
+) -> Result<(String, ReplicaSurvey), Failure> {
     let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
     let mut failure = Failure::new(Exit::Unreachable, "cannot list the replicas: no node is reachable")
         .next(format!("see `{}`", suggest::command(&["status"])));
     for node in
         report.nodes.iter().filter(|node| node.role == NodeRole::Agent && node.reachable && !node.worker)
     {
-        match survey(gateway, &node.node_id) {
-            Ok(survey) if !excluded(&survey.node_id) => return Ok(survey),
-            Ok(_) => {}
+        match check(&node.node_id).and_then(|()| survey(gateway, &node.node_id)) {
+            Ok(survey) => return Ok((node.node_id.clone(), survey)),
             Err(other) => failure = other,
         }
     }
@@ -140,7 +142,7 @@ fn compared(
 
 pub fn compare(args: &CompareArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
-    let before = any_survey(gateway, |_| false)?;
+    let (_, before) = any_survey(gateway, |_| Ok(()))?;
     let (now, is_complete) = compared(gateway, &before, &mut wait)?;
     let survey = without_old_digests(now, &before);
     let (mut rows, mut objects, mut worst) = (Vec::new(), Vec::new(), None);

@@ -6,8 +6,8 @@ use std::cell::OnceCell;
 use orama_config::statement::{Authority, BodyError, draft};
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::statement::{
-    AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body, ClusterStatements, Delivery, NodeStatements,
-    OwnerStatement, STATEMENT_PATH, STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
+    AGENT_STATEMENT_PATH, Body, ClusterStatements, Delivery, NodeStatements, OwnerStatement, STATEMENT_PATH,
+    STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
 };
 use orama_wallet::Address;
 use orama_wallet::owner::{KIND, Owner};
@@ -143,10 +143,8 @@ pub fn sign_for<B: Body>(
     wallet: &Wallet,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
-    let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
     let report = |agent: &&NodeAgent| {
-        let answer = agent.get(&path).and_then(|body| gateway::decode(&path, &body));
-        answer.map_err(|error| failure(error, "cannot read a node's statements"))
+        agent.statements().map_err(|error| failure(error, "cannot read a node's statements"))
     };
     let reports: Vec<NodeStatements> = agents.iter().map(report).collect::<Result<_, _>>()?;
     let mut clusters = reports.iter().filter_map(|report| report.cluster.as_deref());

@@ -16,7 +16,7 @@ use orama_protocol::peers::{ENDPOINTS_PATH, Endpoints, PeerEndpoint, is_heard};
 use orama_protocol::states::NodePhase;
 use orama_protocol::{WIREGUARD_PORT, node_id};
 
-use crate::agent::{NodeAgent, TunnelMode, failure};
+use crate::agent::{NodeAgent, TunnelMode, failure, interface};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::node_file::NodeFile;
@@ -118,7 +118,8 @@ pub fn run(args: &ReconnectArgs, connection: &Connection, output: &Output) -> Re
 /// A removed node that still runs never hears its former peers, so the command must not wait for it.
 fn drop_removed(files: &mut Vec<&NodeFile>, visits: &mut Vec<Visit>, tunnel: TunnelMode, output: &Output) {
     let has_answered = |file: &&NodeFile| visits.iter().any(|visit| visit.key == file.wireguard_public_key);
-    let removed = proof::removed_among(&Vec::from_iter(files.iter().copied().filter(has_answered)), tunnel);
+    let removed =
+        proof::removed_among(&Vec::from_iter(files.iter().copied().filter(has_answered)), tunnel).removed;
     // Two sides that have removed each other cannot be told apart here.
     if removed.len() == visits.len() {
         return;
@@ -148,14 +149,15 @@ fn visit(file: &NodeFile, args: &ReconnectArgs, begun: Instant) -> Result<Visit,
     let failed = |error| failure(error, &format!("cannot reach {} at {}", file.node_id, file.endpoint()));
     let agent = NodeAgent::of(file, args.tunnel)?;
     let status = agent.status().map_err(failed)?;
-    let peers = status.wireguard.map(|interface| interface.peers).unwrap_or_default();
+    let phase = status.phase.clone();
+    let peers = interface(status, &file.node_id)?.peers;
     let own_tunnel = format!("{}/32", file.operator_address()?.addr());
     let called =
         || peers.iter().filter(|peer| peer.endpoint.is_some() && !peer.allowed_ips.contains(&own_tunnel));
     let has_moved = args.moves.iter().any(|moved| moved.wg_ip == file.wg_ip);
     let is_cut_off = has_moved && called().next().is_some() && !called().any(is_heard);
     let (key, wg_ip) = (file.wireguard_public_key, file.wg_ip);
-    let mut visit = Visit { key, wg_ip, phase: status.phase, heard: vec![], unheard: vec![], is_cut_off };
+    let mut visit = Visit { key, wg_ip, phase, heard: vec![], unheard: vec![], is_cut_off };
     let mut endpoints = Vec::new();
     for moved in &args.moves {
         let address = format!("{}/32", moved.wg_ip);

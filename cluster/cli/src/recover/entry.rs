@@ -7,12 +7,10 @@ use std::thread;
 use orama_mesh::PublicKey;
 use orama_protocol::agent::Status;
 use orama_protocol::replicas::{AGENT_REPLICAS_PATH, Recovery, ReplicaSurvey};
-use orama_protocol::statement::{
-    AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, NodeStatements, STATEMENTS_PATH,
-};
+use orama_protocol::statement::{Body as _, ClusterStatements, STATEMENTS_PATH};
 use orama_protocol::states::NodePhase;
 
-use crate::agent::{NodeAgent, TunnelMode, failure};
+use crate::agent::{NodeAgent, TunnelMode, failure, interface};
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, Gateway};
@@ -76,7 +74,7 @@ impl Contacted {
             Vec::from_iter(files.into_values().zip(phases).filter_map(|(file, it)| Some((file, it?))));
         // A worker knows nothing of the registry's replicas.
         files.sort_by_key(|(_, (_, has_registry))| !has_registry);
-        let removed =
+        let proof::Removals { removed, unread } =
             proof::removed_among(&Vec::from_iter(files.iter().map(|(file, _)| file)), TunnelMode::Auto);
         let mut contacted = Self { removed, ..Self::default() };
         for (file, (phase, _)) in files {
@@ -87,6 +85,13 @@ impl Contacted {
             if is_proven || is_gone(&file) {
                 output.progress(&proof::ignoring(&file));
             } else if phase == NodePhase::Running {
+                // This is no error, since one lying node could otherwise block every recovery.
+                if unread.contains(&file.wireguard_public_key) {
+                    output.warning(&format!(
+                        "cannot ask {} which nodes were removed; if a removed node still runs, power it off first",
+                        file.node_id
+                    ));
+                }
                 contacted.survivors.push(file);
             }
         }
@@ -108,8 +113,11 @@ fn status_of(node_id: &str, gateway: &Gateway) -> Result<Status, Failure> {
         .read(&format!("/v1/node/status?node_id={node_id}"), &format!("cannot get the status of {node_id}"))
 }
 
-fn key_of(node_id: &str, gateway: &Gateway) -> Option<PublicKey> {
-    status_of(node_id, gateway).ok()?.wireguard?.public_key.parse().ok()
+fn key_of(node_id: &str, gateway: &Gateway) -> Result<PublicKey, Failure> {
+    interface(status_of(node_id, gateway)?, node_id)?.public_key.parse().map_err(|_| {
+        let node_id = text::printable(node_id, 64);
+        Failure::new(Exit::Failed, format!("cannot identify {node_id}: its WireGuard key is invalid"))
+    })
 }
 
 impl Entry {
@@ -136,11 +144,15 @@ impl Entry {
         let through_gateway = || {
             let gateway = connection.with_key()?.for_diagnosis();
             // The gateway that answers may run on a removed node. Its id may have been reused, but not its key.
-            let is_excluded = |node_id: &str| {
-                lost.iter().any(|it| it == node_id)
-                    || key_of(node_id, &gateway).is_some_and(|key| removed.contains(&key) || is_marked(key))
+            let was_removed = |key| removed.contains(&key) || is_marked(key);
+            let check_survivor = |node_id: &str| {
+                if lost.iter().any(|it| it == node_id) || was_removed(key_of(node_id, &gateway)?) {
+                    let what = format!("{} is removed or given up", text::printable(node_id, 64));
+                    return Err(Failure::new(Exit::Failed, what));
+                }
+                Ok(())
             };
-            let node_id = replicas::any_survey(&gateway, is_excluded)?.node_id;
+            let (node_id, _) = replicas::any_survey(&gateway, check_survivor)?;
             Ok(Self { node_id, way: Way::Gateway(Box::new(gateway)), answering })
         };
         through_gateway().map_err(|why: Failure| {
@@ -152,7 +164,11 @@ impl Entry {
 
     /// Returns `None` if no file leads to an unlocked survivor.
     pub fn of_files(paths: &[PathBuf], output: &Output) -> Result<Option<Self>, Failure> {
-        Contacted::with(paths, |_| false, output)?.into_entry()
+        let environment = Connection::selected_environment();
+        let is_marked = |file: &NodeFile| {
+            environment.as_ref().is_some_and(|it| is_removed(it, file.wireguard_public_key))
+        };
+        Contacted::with(paths, is_marked, output)?.into_entry()
     }
 
     pub fn answering(&self) -> &BTreeSet<String> {
@@ -183,8 +199,7 @@ impl Entry {
             Way::Direct(agent, _) => agent.status().map_err(|error| failure(error, &doing))?,
             Way::Gateway(gateway) => status_of(&self.node_id, gateway)?,
         };
-        let peers = status.wireguard.into_iter().flat_map(|wireguard| wireguard.peers);
-        let named = peers.filter_map(|peer| {
+        let named = interface(status, &self.node_id)?.peers.into_iter().filter_map(|peer| {
             let address = peer.allowed_ips.first()?.strip_suffix("/32")?.parse().ok()?;
             Some((orama_protocol::node_id(address), peer.public_key))
         });
@@ -194,11 +209,7 @@ impl Entry {
     pub fn latest_recovery(&self) -> Result<Option<Recovery>, Failure> {
         let doing = "cannot read the owner's statements";
         let statements = match &self.way {
-            Way::Direct(agent, _) => {
-                let path = format!("{AGENT_STATEMENTS_PATH}?full=true");
-                let held = agent.get(&path).and_then(|body| gateway::decode::<NodeStatements>(&path, &body));
-                held.map_err(|error| failure(error, doing))?.statements
-            }
+            Way::Direct(agent, _) => agent.statements().map_err(|error| failure(error, doing))?.statements,
             Way::Gateway(gateway) => gateway.read::<ClusterStatements>(STATEMENTS_PATH, doing)?.statements,
         };
         let latest = statements.iter().find(|statement| statement.kind == Recovery::KIND);

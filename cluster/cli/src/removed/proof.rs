@@ -11,7 +11,7 @@ use orama_mesh::PublicKey;
 use orama_protocol::checkpoint::Checkpoint;
 use orama_protocol::replicas::{AGENT_REPLICAS_PATH, Recovery, ReplicaSurvey};
 use orama_protocol::routes::MEMBERS;
-use orama_protocol::statement::{AGENT_STATEMENTS_PATH, Body, NodeStatements, OwnerStatement};
+use orama_protocol::statement::{Body, NodeStatements, OwnerStatement};
 use orama_wallet::owner::{self, Owner};
 use orama_wallet::statement::{Admission, Dismissal};
 use serde::Deserialize;
@@ -33,28 +33,46 @@ struct Listed {
 /// What one node stores about removals. None of it has been verified.
 #[derive(Default)]
 struct Evidence {
-    cluster: String,
+    cluster: Option<String>,
     listed: Vec<Listed>,
     /// The latest recovery, if the node has begun it and it removes one of the nodes in question.
     recovery: Option<(Recovery, OwnerStatement)>,
     checkpoint: Option<(Checkpoint, OwnerStatement)>,
     successions: Option<String>,
+    /// The node has answered every request.
+    is_complete: bool,
 }
 
-/// Asks all these nodes at once, and returns the WireGuard keys of those among them that the owner has
-/// removed. It opens a tunnel to each, so the caller must have none open.
-pub fn removed_among(files: &[&NodeFile], tunnel: TunnelMode) -> BTreeSet<PublicKey> {
+/// The result of [`removed_among`], by the nodes' WireGuard keys.
+#[derive(Default)]
+pub struct Removals {
+    pub removed: BTreeSet<PublicKey>,
+    /// The nodes to which a request has failed. They may know of further removals.
+    pub unread: BTreeSet<PublicKey>,
+}
+
+/// Asks all these nodes at once which of them the owner has removed. It opens a tunnel to each, so the caller
+/// must have none open.
+pub fn removed_among(files: &[&NodeFile], tunnel: TunnelMode) -> Removals {
     // A node does not store its own removal.
     if files.len() < 2 {
-        return BTreeSet::new();
+        return Removals::default();
     }
     let all: Vec<Evidence> = thread::scope(|scope| {
         let ask = |file| scope.spawn(move || Evidence::fetch(file, files, tunnel));
         let asked = Vec::from_iter(files.iter().copied().map(ask));
         asked.into_iter().map(|asked| asked.join().ok().flatten().unwrap_or_default()).collect()
     });
-    let removed = files.iter().zip(&all).filter(|(file, own)| is_proven(file, own, &all));
-    removed.map(|(file, _)| file.wireguard_public_key).collect()
+    let mut removals = Removals::default();
+    for (file, own) in files.iter().zip(&all) {
+        if is_proven(file, own, &all) {
+            removals.removed.insert(file.wireguard_public_key);
+        }
+        if !own.is_complete {
+            removals.unread.insert(file.wireguard_public_key);
+        }
+    }
+    removals
 }
 
 /// The line of progress for a node that answers, and that a command does not use.
@@ -116,19 +134,25 @@ impl Evidence {
     /// statements.
     fn fetch(file: &NodeFile, suspects: &[&NodeFile], tunnel: TunnelMode) -> Option<Self> {
         let agent = NodeAgent::of(file, tunnel).ok()?;
-        let held: NodeStatements = decoded(agent.get(&format!("{AGENT_STATEMENTS_PATH}?full=true")))?;
+        let held = agent.statements().ok()?;
         let successions = held.statements.iter().find(|statement| statement.kind == owner::KIND);
         // A survey waits for the unreachable nodes, so it is requested only if the recovery matters.
-        let recovery = read::<Recovery>(&held).filter(|(recovery, _)| {
-            suspects.iter().any(|file| is_named(file, recovery))
-                && decoded(agent.get(AGENT_REPLICAS_PATH)).is_some_and(|survey| has_begun(recovery, &survey))
-        });
+        let recovery =
+            read::<Recovery>(&held).filter(|(it, _)| suspects.iter().any(|file| is_named(file, it)));
+        let survey: Option<ReplicaSurvey> =
+            recovery.as_ref().and_then(|_| decoded(agent.get(AGENT_REPLICAS_PATH)));
+        let listed: Option<Vec<Listed>> = match agent.get_as_peer(MEMBERS.path) {
+            // The node has never received a list.
+            Err(CallError::Status { status: 404, .. }) => Some(Vec::new()),
+            answer => decoded(answer),
+        };
         Some(Self {
-            listed: decoded(agent.get_as_peer(MEMBERS.path)).unwrap_or_default(),
-            recovery,
+            is_complete: listed.is_some() && (recovery.is_none() || survey.is_some()),
+            listed: listed.unwrap_or_default(),
+            recovery: recovery.filter(|(it, _)| survey.is_some_and(|survey| has_begun(it, &survey))),
             checkpoint: read(&held),
             successions: successions.map(|statement| statement.body.clone()),
-            cluster: held.cluster?,
+            cluster: held.cluster,
         })
     }
 
@@ -139,7 +163,7 @@ impl Evidence {
         let machine = Admission {
             node: node_id.parse().ok()?,
             wireguard: key.parse().ok()?,
-            cluster: self.cluster.parse().ok()?,
+            cluster: self.cluster.as_ref()?.parse().ok()?,
         };
         Some((Dismissal(machine), signature))
     }

@@ -73,8 +73,9 @@ impl Cluster {
             "healthy": true, "phase": "running", "version": "1", "unhealthy_services": [], "detail": "" });
         let peer =
             json!({ "public_key": self.key, "allowed_ips": ["10.0.0.3/32"], "rx_bytes": 0, "tx_bytes": 0 });
+        let own = orama_mesh::PrivateKey::generate().public().to_string();
         let status = json!({ "version": "1", "phase": "running", "reason": "", "healthy": true, "uptime_seconds": 1,
-            "slot": "a", "wireguard": { "address": "", "public_key": "", "peers": [peer] }, "alarms": [], "services": {},
+            "slot": "a", "wireguard": { "address": "", "public_key": own, "peers": [peer] }, "alarms": [], "services": {},
             "update": "", "agent": { "version": "1", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} } });
         let surveys = AtomicUsize::new(0);
         FakeGateway::start(move |request, _| {

@@ -104,6 +104,25 @@ impl Node {
             other => panic!("{other}"),
         });
     }
+
+    /// Starts a gateway that lists only this node, and makes the CLI use it. Without a `status`, the request
+    /// for the node's status fails.
+    fn start_gateway(self, orama: &Orama, unreachable: Self, status: Option<Value>) -> FakeGateway {
+        let node = json!({ "node_id": self.id(), "wg_ip": self.address, "public_ip": "", "role": "agent",
+            "reachable": true, "healthy": false, "phase": "running", "version": "1", "unhealthy_services": [],
+            "detail": "" });
+        let report = json!({ "at": "2026-01-01T00:00:00Z", "nodes": [node] });
+        let gateway =
+            FakeGateway::start(move |request, _| match (request.line.split('?').next().unwrap(), &status) {
+                ("GET /v1/fleet/report", _) => ok(&report.to_string()),
+                ("GET /v1/node/status", Some(status)) => ok(&status.to_string()),
+                ("GET /v1/node/replicas", _) => ok(&self.survey(unreachable, None).to_string()),
+                _ => error(404, "not found"),
+            });
+        let settings = format!("gateway = '{}'\napi_key_file = 'api.key'\n", gateway.url());
+        orama.file(".config/orama/environment.toml", &settings);
+        gateway
+    }
 }
 
 /// The first node has the lowest address, so a recovery would ask it. Returns whether the plan was made
@@ -118,6 +137,7 @@ fn is_ignored(last: u8, stored: impl FnOnce(Node) -> [Stored; 2]) -> bool {
     let ran = run(&orama, "--json cluster recover --dry-run");
     let plan: Value = serde_json::from_str(&ran.out).unwrap_or_else(|_| panic!("{ran:?}"));
     let is_ignored = ran.err.contains(&format!("ignoring {}", first.id()));
+    assert!(!ran.err.contains("which nodes were removed"), "{ran:?}");
     let source = if is_ignored { second } else { first };
     assert_eq!(plan["services"][0]["source"], source.id(), "{ran:?}");
     is_ignored
@@ -190,25 +210,68 @@ fn a_removed_node_is_not_surveyed_through_its_own_gateway_or_with_at() {
     let ran = run(&orama, "cluster recover --dry-run --at .config/orama/recovery/205.toml");
     assert!(ran.code == 3 && ran.err.contains(&format!("ignoring {}", removed.id())), "{ran:?}");
 
-    let node = json!({ "node_id": removed.id(), "wg_ip": removed.address, "public_ip": "", "role": "agent",
-        "reachable": true, "healthy": false, "phase": "running", "version": "1", "unhealthy_services": [],
-        "detail": "" });
     let mut status = Node::status("running", &[], &[member]);
     status["wireguard"]["public_key"] = json!(removed.key.to_string());
-    let gateway = FakeGateway::start(move |request, _| match request.line.split('?').next().unwrap() {
-        "GET /v1/fleet/report" => ok(&json!({ "at": "2026-01-01T00:00:00Z", "nodes": [node] }).to_string()),
-        "GET /v1/node/status" => ok(&status.to_string()),
-        "GET /v1/node/replicas" => ok(&removed.survey(member, None).to_string()),
-        _ => error(404, "not found"),
-    });
-    let settings = format!("gateway = '{}'\napi_key_file = 'api.key'\n", gateway.url());
-    orama.file(".config/orama/environment.toml", &settings);
+    let _gateway = removed.start_gateway(&orama, member, Some(status));
     let through_gateway = "cluster recover --dry-run --at .config/orama/recovery/206.toml";
     let ran = run(&orama, through_gateway);
     assert!(ran.code == 3 && ran.out.is_empty(), "{ran:?}");
     std::fs::remove_dir_all(orama.folder.path().join(".config/orama/removed")).unwrap();
     let ran = run(&orama, through_gateway);
     assert!(ran.code == 0 && ran.out.contains("source of the data"), "{ran:?}");
+}
+
+#[test]
+fn a_node_whose_key_a_gateway_does_not_report_is_not_taken_for_a_survivor() {
+    let [unknown, dead] = [212, 250].map(|last| Node::enrolled(&Orama::new(), last));
+    let empty_key = Node::status("running", &[], &[dead]);
+    let mut no_mesh = empty_key.clone();
+    no_mesh["wireguard"] = Value::Null;
+    for (status, why) in [
+        (None, "cannot get the status"),
+        (Some(empty_key), "its WireGuard key is invalid"),
+        (Some(no_mesh), "no WireGuard interface"),
+    ] {
+        let orama = operator();
+        let _gateway = unknown.start_gateway(&orama, dead, status);
+        let ran = run(&orama, "cluster recover --dry-run");
+        assert!(ran.code == 3 && ran.out.is_empty() && ran.err.contains(why), "{ran:?}");
+    }
+}
+
+#[test]
+fn a_recovery_warns_of_an_unlocked_node_that_does_not_give_its_removals() {
+    for (last, phase, warns) in [(213, "running", true), (215, LOCKED, false)] {
+        let orama = operator();
+        let [first, second] = [last, last + 1].map(|last| Node::enrolled(&orama, last));
+        first.start_with(Stored::default(), &[], &[Node::enrolled(&Orama::new(), 250)]);
+        let _keys = second.start(phase, VOLUME, &[], &[]);
+        let ran = run(&orama, "cluster recover --dry-run");
+        let warning = format!("cannot ask {} which nodes were removed", second.id());
+        assert_eq!((ran.code, ran.err.contains(&warning)), (0, warns), "{ran:?}");
+    }
+}
+
+#[test]
+fn a_node_that_reports_no_interface_is_not_taken_for_one_without_peers() {
+    let orama = operator();
+    let node = Node::enrolled(&orama, 217);
+    let survey = node.survey(Node::enrolled(&Orama::new(), 250), None);
+    let mut status = Node::status("running", &[], &[]);
+    status["wireguard"] = Value::Null;
+    node.listen(AGENT_PORT, move |request, _| match request.line.as_str() {
+        "GET /v1/agent/status" => ok(&status.to_string()),
+        "GET /v1/agent/replicas" => ok(&survey.to_string()),
+        "GET /v1/agent/statements?full=true" => {
+            ok(&json!({ "cluster": CLUSTER, "statements": [] }).to_string())
+        }
+        other => panic!("{other}"),
+    });
+    let reconnect = format!("cluster reconnect {}=127.0.0.1 --wait 1s", node.address);
+    for line in ["cluster recover --yes --keystore owner.json --password-file -", &reconnect] {
+        let ran = run(&orama, line);
+        assert!(ran.code != 0 && ran.err.contains("no WireGuard interface"), "{line}: {ran:?}");
+    }
 }
 
 #[test]
