@@ -144,7 +144,7 @@ impl Run {
                     .is_some_and(|service| service.state == ServiceState::Stopped && service.pid.is_none())
             });
             let service = &status.services[*name];
-            assert!(!service.reason.contains("SIGKILL"), "{name} had to be killed: {service:?}");
+            assert!(!service.reason.contains("had to be killed"), "{name}: {service:?}");
             self.nobody_was_refused(&status);
         }
     }

@@ -5,6 +5,10 @@ use std::path::Path;
 
 use super::{ImagesError, write};
 
+/// A failed service is tried again after its window. A twin could then take the ports of a service that is
+/// restarting, so its window outlasts the scenario.
+const RESTART: &str = "[restart]\nintensity = 1\nwindow_seconds = 3600";
+
 pub(super) fn add(from: &Path, to: &Path) -> Result<(), ImagesError> {
     let failed = |source| ImagesError::File { path: from.to_owned(), source };
     for entry in fs::read_dir(from).map_err(failed)? {
@@ -36,15 +40,15 @@ pub(super) fn twin(name: &str, text: &str) -> String {
     for line in text.lines() {
         lines.push(match line.split_once(" = ") {
             Some(("name", _)) => format!("name = \"{name}-twin\"\nafter = [\"{name}\"]"),
-            Some(("after", _)) | Some(("intensity", _)) => continue,
+            Some(("after" | "intensity" | "window_seconds", _)) => continue,
             Some(("uid", uid)) => format!("uid = 1{uid}"),
             Some(("writable", _)) => format!("writable = [\"/opt/orama/.orama/data/{name}-twin\"]"),
-            _ if line == "[restart]" => format!("{line}\nintensity = 1"),
+            _ if line == "[restart]" => RESTART.into(),
             _ => line.to_owned(),
         });
     }
     if !text.contains("\n[restart]\n") {
-        lines.push("[restart]\nintensity = 1".into());
+        lines.push(RESTART.into());
     }
     lines.join("\n") + "\n"
 }
