@@ -110,6 +110,12 @@ impl OwnedCluster {
         printed.into_owned()
     }
 
+    #[track_caller]
+    pub fn printed_with_wallet(&self, arguments: &[&str]) -> String {
+        let wallet = self.wallet_flags("owner");
+        self.printed(&[arguments, &wallet.each_ref().map(String::as_str)].concat())
+    }
+
     pub fn with_wallet(&self, arguments: &[&str]) -> Result<Value, OperatorError> {
         self.with_wallet_of("owner", arguments)
     }
@@ -121,8 +127,7 @@ impl OwnedCluster {
         let mut blocks = page.split("```").skip(1).step_by(2);
         assert!(blocks.any(|block| block.trim() == command), "the page does not show `{command}`");
         let words = Vec::from_iter(command.split(' ').skip(1));
-        let wallet = self.wallet_flags("owner");
-        let printed = self.printed(&[&words, flags, &wallet.each_ref().map(String::as_str)].concat());
+        let printed = self.printed_with_wallet(&[&words, flags].concat());
         println!("$ {command}\n{printed}");
         for shown in blocks.next().expect("the command's output").lines().skip(1).map(str::trim) {
             let is_shown = |line: &str| shown.split('…').all(|part| line.contains(part));

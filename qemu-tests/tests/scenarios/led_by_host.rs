@@ -26,9 +26,9 @@ fn a_host_adopts_the_first_node_and_enrolls_the_second() {
         ["node", "enroll", "--genesis", "--led-by-host", "--node-ip", &first, "--address", "10.0.0.2/24"];
     owned.with_wallet(&order).or_fail();
     let file = owned.file_of("node-10.0.0.2").expect("its file").display().to_string();
-    for _ in 0..2 {
-        owned.orama::<Value>(&["node", "adopt", &file]).or_fail();
-    }
+    println!("{}", owned.printed(&["node", "adopt", &file]));
+    // The command can be repeated.
+    owned.orama::<Value>(&["node", "adopt", &file]).or_fail();
     nobody_joins_without_a_recovery_file(&owned);
 
     let file = owned.file_of(&owned.joins(1).or_fail()).expect("its file").display().to_string();

@@ -45,6 +45,9 @@ fn only_what_the_owner_signed_is_installed_and_started() {
     let id = "node-10.0.0.2";
     let status = scenario.wait_healthy(id).or_fail();
     assert!(status.secure_boot && status.tpm.contains("is sealed"), "{}", status.tpm);
+    let shown = scenario.operator.show(&["node", "status", id]).or_fail();
+    println!("{shown}");
+    assert!(shown.contains("is sealed"), "{shown}");
     let network = scenario.operator.show(&["node", "status", id, "--network"]).or_fail();
     assert!(network.contains("WireGuard") && !network.contains("enrollment"), "{network}");
 

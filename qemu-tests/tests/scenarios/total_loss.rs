@@ -119,8 +119,9 @@ fn a_new_cluster_gets_every_row_and_file_from_the_wallet_and_the_bucket() {
         "--from-cluster",
         listed["backups"][0]["cluster_id"].as_str().unwrap_or_default(),
     ];
-    new.with_wallet(&[&["backup", "verify"], &from[..]].concat()).or_fail();
-    let restored = new.with_wallet(&[&["backup", "restore", "--yes"], &from[..]].concat()).or_fail();
+    println!("{}", new.printed_with_wallet(&["backup", "list", "--settings", &settings]));
+    println!("{}", new.printed_with_wallet(&[&["backup", "verify"], &from[..]].concat()));
+    let restored = new.printed_with_wallet(&[&["backup", "restore", "--yes"], &from[..]].concat());
     new.told(&format!("restored: {restored}"));
     has_everything(&new, &files);
     assert!(new.orama::<Value>(&["alarms", "list"]).or_fail().to_string().contains("pager"));

@@ -42,4 +42,7 @@ fn a_release_that_never_gets_well_falls_back_whatever_happens_to_the_power() {
     assert!(told.contains("the last time in phase running"), "{told}");
     let status = scenario.wait_healthy(&enrolled.node_id).or_fail();
     assert_eq!((status.version.as_str(), status.slot.as_str()), ("0.1.0", "a"));
+    let shown = scenario.operator.show(&["node", "update", &enrolled.node_id]).or_fail();
+    println!("{shown}");
+    assert!(shown.contains("runs 0.1.0") && shown.contains("0.4.0"), "{shown}");
 }
