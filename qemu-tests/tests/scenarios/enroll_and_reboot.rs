@@ -59,7 +59,7 @@ fn running(scenario: &Scenario, enrolled: &Enrolled) -> Status {
     assert_eq!(status.phase, "running");
     assert_eq!(status.node_id.as_deref(), Some(enrolled.node_id.as_str()));
     assert_eq!(status.slot, "a");
-    assert_eq!(status.agent.root_processes, 1, "the agent is the only process of root");
+    scenario.wait_one_root_process(&enrolled.node_id).or_fail();
     assert!(status.alarms.is_empty(), "{:?}", status.alarms);
     for service in ["rqlite", "gateway"] {
         assert_eq!(status.services[service].state, ServiceState::Running, "{:?}", status.services);
@@ -177,7 +177,7 @@ fn row_is_still_there(scenario: &Scenario, enrolled: &Enrolled) -> Status {
     let status = scenario.wait_healthy(&enrolled.node_id).or_fail();
     let unlock = status.unlock.as_ref().expect("how the unlock went");
     assert!(unlock.good >= 3 && unlock.needed == 3 && unlock.holders == 5, "{unlock:?}");
-    assert_eq!(status.agent.root_processes, 1);
+    scenario.wait_one_root_process(&enrolled.node_id).or_fail();
     let answer = scenario
         .operator
         .database()
