@@ -16,12 +16,17 @@ use crate::six_nodes::cluster::Six;
 const SIX: [usize; 6] = [0, 1, 2, 3, 4, 5];
 /// For each node: fetching under emulation, a reboot, the trial, and the reshare that follows.
 const NODE_LIMIT: Duration = Duration::from_secs(900);
+const HAS_FETCHED: &str = "orama: release 0.2.0 is ready";
 const GOES_DOWN: &str = "orama: rebooting: into release 0.2.0";
 const IS_BACK: &str = "orama: all services spawned";
 
 #[test]
 fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     let mut six = Six::prepare("rolling-update", 6);
+    // A node whose first check succeeds does not check again by itself for an hour.
+    let (artifacts, fleet) = (Artifacts::from_environment().or_fail(), &six.owned.fleet);
+    let publisher = Publisher::start(fleet.network(), &artifacts, fleet.folder()).or_fail();
+    publisher.publish(Image::Cluster).or_fail();
     // The firmware's boot loader counts the tries.
     SIX.iter().for_each(|machine| six.owned.fleet.machine(*machine).start_from(Start::Firmware));
     six.owned.fleet.start_enrolling(0..6).or_fail();
@@ -32,13 +37,11 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     six.wait_split(&SIX, 3, 5);
 
     six.ids.iter().for_each(|id| six.owned.wait_past_trial(id));
-    let (artifacts, fleet) = (Artifacts::from_environment().or_fail(), &six.owned.fleet);
-    let publisher = Publisher::start(fleet.network(), &artifacts, fleet.folder()).or_fail();
-    publisher.publish(Image::Cluster).or_fail();
+    // All nodes are ready when the rollout begins, so only the gateway keeps their reboots apart.
+    six.owned.orama::<Value>(&["node", "update", "--all", "--pause"]).or_fail();
     publisher.publish(Image::ClusterNext).or_fail();
-    for id in &six.ids {
-        six.owned.orama::<Value>(&["node", "update", id, "--check"]).or_fail();
-    }
+    fetch_one_by_one(&mut six);
+    six.owned.orama::<Value>(&["node", "update", "--all", "--resume"]).or_fail();
     for count in 1..=SIX.len() {
         let back = wait_updated(&mut six, count);
         six.owned.told(&format!("{back:?} run the new release"));
@@ -48,6 +51,17 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     six.share_a_database(&SIX);
     six.wait_split(&SIX, 3, 5);
     assert_eq!(six.owned.wait_healthy(SIX.len()).alarms.len(), 0);
+}
+
+/// Emulated machines that fetch together leave the leader's machine too little processor time to keep its
+/// lease, and the gateway then refuses the next command.
+fn fetch_one_by_one(six: &mut Six) {
+    let limit = six.owned.fleet.host_time(NODE_LIMIT);
+    for machine in SIX {
+        six.owned.orama::<Value>(&["node", "update", &six.ids[machine], "--check"]).or_fail();
+        six.owned.fleet.machine(machine).wait_for(HAS_FETCHED, limit).or_fail();
+        six.owned.told(&format!("{} has fetched the release", six.ids[machine]));
+    }
 }
 
 fn wait_release(six: &Six, machine: usize, version: &str) {
