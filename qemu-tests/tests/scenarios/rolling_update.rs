@@ -23,7 +23,6 @@ const IS_BACK: &str = "orama: all services spawned";
 #[test]
 fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     let mut six = Six::prepare("rolling-update", 6);
-    // A node whose first check succeeds does not check again by itself for an hour.
     let (artifacts, fleet) = (Artifacts::from_environment().or_fail(), &six.owned.fleet);
     let publisher = Publisher::start(fleet.network(), &artifacts, fleet.folder()).or_fail();
     publisher.publish(Image::Cluster).or_fail();
@@ -36,7 +35,11 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     six.owned.lead_through(SIX);
     six.wait_split(&SIX, 3, 5);
 
-    six.ids.iter().for_each(|id| six.owned.wait_past_trial(id));
+    for id in &six.ids {
+        six.owned.wait_past_trial(id);
+        // A paused node does not look for releases by itself.
+        six.owned.orama::<Value>(&["node", "update", id, "--pause"]).or_fail();
+    }
     // All nodes are ready when the rollout begins, so only the gateway keeps their reboots apart.
     six.owned.orama::<Value>(&["node", "update", "--all", "--pause"]).or_fail();
     publisher.publish(Image::ClusterNext).or_fail();
@@ -53,14 +56,15 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     assert_eq!(six.owned.wait_healthy(SIX.len()).alarms.len(), 0);
 }
 
-/// Emulated machines that fetch together leave the leader's machine too little processor time to keep its
-/// lease, and the gateway then refuses the next command.
+/// Resumes each paused node, which makes it fetch the release. The emulated machines share the host's
+/// processors, so simultaneous fetches can leave the registry's leader too little time to keep its lease.
 fn fetch_one_by_one(six: &mut Six) {
     let limit = six.owned.fleet.host_time(NODE_LIMIT);
     for machine in SIX {
-        six.owned.orama::<Value>(&["node", "update", &six.ids[machine], "--check"]).or_fail();
+        six.owned.orama::<Value>(&["node", "update", &six.ids[machine], "--resume"]).or_fail();
         six.owned.fleet.machine(machine).wait_for(HAS_FETCHED, limit).or_fail();
         six.owned.told(&format!("{} has fetched the release", six.ids[machine]));
+        six.owned.wait_healthy(SIX.len());
     }
 }
 
