@@ -174,6 +174,8 @@ impl Checks {
     /// Judges a report that the operator requested at `asked`, and has just received.
     pub fn observe(&self, report: &FleetReport, asked: Duration) {
         self.judge(|state| {
+            // The report can be newer than the last sample, and show a node that has booted since.
+            self.tick(state)?;
             let judged = state.timeline.check(&state.world, report, asked)?;
             judged.into_iter().for_each(|name| self.cluster.trace().coverage().reach(Kind::Recovery, name));
             for change in state.alarms.check(&state.world, report, asked)? {
