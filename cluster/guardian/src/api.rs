@@ -28,6 +28,9 @@ use crate::release::Watch;
 use crate::store::Store;
 use crate::{node, operator};
 
+pub(crate) const CHALLENGE_PATH: &str = "/v2/vault/auth/challenge";
+pub(crate) const SESSION_PATH: &str = "/v2/vault/auth/session";
+
 /// How long a request's body may take to arrive.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Largest body that everybody may send at any time, bytes. A challenge, a session or a share of a disk key has below 1000.
@@ -51,8 +54,8 @@ pub(crate) struct State {
 
 pub(crate) fn routes(config: &mut web::ServiceConfig) {
     config
-        .route("/v2/vault/auth/challenge", web::post().to(challenge))
-        .route("/v2/vault/auth/session", web::post().to(session))
+        .route(CHALLENGE_PATH, web::post().to(challenge))
+        .route(SESSION_PATH, web::post().to(session))
         .route("/v2/vault/presence", web::put().to(presence))
         .service(web::resource("/v2/vault/holds").get(operator::list).post(operator::decide))
         .route("/v2/vault/secrets", web::get().to(list))

@@ -58,7 +58,7 @@ pub struct FileConfig {
     pub data: Option<PathBuf>,
     /// On a node, instead of `data`: the agent's socket.
     pub agent: Option<PathBuf>,
-    /// Rate limit for each client address. Default: 120.
+    /// Rate limit for each client address; opening sessions may take twice as many more. Default: 120.
     pub requests_per_minute: Option<u32>,
     /// A node without a heartbeat for this long is absent. Default: `"15m"`.
     pub window: Option<String>,

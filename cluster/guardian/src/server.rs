@@ -42,6 +42,10 @@ const STORE_THREADS: usize = 12;
 /// Of them, for those that wait for a write: nobody who asks for a share waits behind others that store theirs.
 const WRITERS_MAX: usize = 8;
 
+/// A node opens a session for each operation, with one request to each of these paths. They store nothing, and have a
+/// limit of their own, so that they do not use up two thirds of the limit on operations.
+const SESSION_PATHS: [&str; 2] = [api::CHALLENGE_PATH, api::SESSION_PATH];
+
 /// Why a guardian did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
@@ -137,15 +141,22 @@ async fn watch_over(watch: Weak<Watch>) {
 
 /// What every request passes through.
 struct Gate {
-    limit: u32,
-    limiter: Mutex<RateLimiter>,
+    operations: Limit,
+    sessions: Limit,
     clock: Clock,
 }
 
+struct Limit {
+    requests: u32,
+    limiter: Mutex<RateLimiter>,
+}
+
 impl Gate {
-    fn new(limit: u32, clock: Clock) -> Self {
+    fn new(requests: u32, clock: Clock) -> Self {
         let window_ns = nanoseconds(Duration::from_secs(RATE_WINDOW_SECONDS));
-        Self { limit, limiter: Mutex::new(RateLimiter::new(limit, window_ns)), clock }
+        let limit = |requests| Limit { requests, limiter: Mutex::new(RateLimiter::new(requests, window_ns)) };
+        let sessions = limit(requests.saturating_mul(SESSION_PATHS.len() as u32));
+        Self { operations: limit(requests), sessions, clock }
     }
 
     async fn pass(
@@ -185,11 +196,12 @@ impl Gate {
         let Some(peer) = request.peer_addr() else {
             return Err(ApiError::Internal("the client has no address".into()));
         };
-        let mut limiter = self.limiter.lock().unwrap_or_else(PoisonError::into_inner);
+        let limit = if SESSION_PATHS.contains(&request.path()) { &self.sessions } else { &self.operations };
+        let mut limiter = limit.limiter.lock().unwrap_or_else(PoisonError::into_inner);
         limiter.admit(peer.ip(), self.clock.steady_ns()).map_err(|wait_ns| {
             let seconds = (wait_ns as u128).div_ceil(1_000_000_000) as u64;
             tracing::warn!(client = %peer.ip(), seconds, "too many requests");
-            ApiError::TooManyRequests { limit: self.limit, seconds }
+            ApiError::TooManyRequests { limit: limit.requests, seconds }
         })
     }
 }

@@ -37,7 +37,7 @@ use super::{Boot, CARD, root};
 use crate::{Failure, node};
 
 const TIMINGS: Timings = Timings {
-    // Each takes three of the 120 requests a minute that a guardian allows a node.
+    // Each takes one of the 120 operations a minute that a guardian allows a node.
     heartbeat: Duration::from_secs(10),
     peer_check: Duration::from_secs(2),
     share_check: Duration::from_secs(20),

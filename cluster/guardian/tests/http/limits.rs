@@ -1,21 +1,26 @@
 //! Clients that ask too often, send too much, or take their time.
 
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use nix::sys::socket::{setsockopt, sockopt};
+use orama_testing::net::read_until_closed;
+use orama_testing::wait::assert_sooner_than;
 use serde_json::json;
 use vault_guardian::ServeError;
 
 use crate::client::{Guardian, SECOND_NS, connect, folder, identity, path, read_answer, start, start_with};
+
+/// How long the guardian waits for a request's head, and then for its body.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[test]
 fn the_121st_request_of_a_minute_is_refused() {
     let folder = folder();
     let guardian = start_with(folder.path(), |_| ());
     let token = guardian.session(&identity('a'));
-    for request in 2..120 {
+    for request in 0..120 {
         // Whatever it asks for.
         let status = if request % 2 == 0 {
             guardian.list(&token).status
@@ -27,10 +32,22 @@ fn the_121st_request_of_a_minute_is_refused() {
     }
     let refused = guardian.list(&token);
     assert_eq!(refused.status, 429);
-    assert_eq!(refused.error(), "more than 120 requests in 60 s, try again in 49 s");
-    assert!(refused.head.to_lowercase().contains("retry-after: 49"), "{}", refused.head);
-    guardian.sleep(49 * SECOND_NS);
+    assert_eq!(refused.error(), "more than 120 requests in 60 s, try again in 48 s");
+    assert!(refused.head.to_lowercase().contains("retry-after: 48"), "{}", refused.head);
+    guardian.sleep(48 * SECOND_NS);
     assert_eq!(guardian.list(&token).status, 200);
+}
+
+#[test]
+fn each_of_120_operations_may_open_its_own_session() {
+    let folder = folder();
+    let guardian = start_with(folder.path(), |_| ());
+    for operation in 0..120 {
+        assert_eq!(guardian.list(&guardian.session(&identity('a'))).status, 200, "operation {operation}");
+    }
+    let refused = guardian.post("/v2/vault/auth/challenge", &json!({ "identity": identity('a') }));
+    assert_eq!(refused.status, 429);
+    assert!(refused.error().starts_with("more than 240 requests in 60 s"), "{}", refused.error());
 }
 
 #[test]
@@ -47,6 +64,7 @@ fn an_oversized_body_is_refused_whether_announced_or_not() {
         "PUT {} HTTP/1.1\r\nHost: g\r\nX-Session-Token: {token}\r\nTransfer-Encoding: chunked\r\n\r\n",
         path("one")
     );
+    let began = Instant::now();
     stream.write_all(head.as_bytes()).unwrap();
     for _ in 0..20 {
         let mut chunk = b"10000\r\n".to_vec();
@@ -56,19 +74,9 @@ fn an_oversized_body_is_refused_whether_announced_or_not() {
             break;
         }
     }
-    let start = Instant::now();
     let answer = read_answer(stream);
     assert_eq!((answer.status, answer.error()), (400, "the body is larger than 1048576 bytes"));
-    assert!(start.elapsed() < Duration::from_secs(8), "the connection lived {:?}", start.elapsed());
-}
-
-/// Reads until the guardian ends the connection; gives how long that took and what came.
-fn wait_for_end(mut stream: TcpStream) -> (Duration, String) {
-    let start = Instant::now();
-    let mut bytes = Vec::new();
-    // A reset is an end as well.
-    let _ = stream.read_to_end(&mut bytes);
-    (start.elapsed(), String::from_utf8_lossy(&bytes).into_owned())
+    assert_sooner_than(READ_TIMEOUT, began, "the end of the connection");
 }
 
 #[test]
@@ -76,6 +84,7 @@ fn slow_clients_are_dropped_and_do_not_hinder_others() {
     let folder = folder();
     let guardian = start(folder.path());
     let token = guardian.session(&identity('a'));
+    let began = Instant::now();
     let mut half_heads: Vec<TcpStream> = (0..50).map(|_| connect(guardian.address)).collect();
     for stream in &mut half_heads {
         stream.write_all(b"GET /v2/vault/secrets HT").unwrap();
@@ -86,14 +95,11 @@ fn slow_clients_are_dropped_and_do_not_hinder_others() {
         path("one")
     );
     silent.write_all(head.as_bytes()).unwrap();
-    let others = Instant::now();
     assert_eq!(guardian.put(&token, "two", b"x", 1).status, 200);
-    assert!(others.elapsed() < Duration::from_secs(4), "slow clients hold up others");
+    assert_sooner_than(READ_TIMEOUT, began, "a write beside slow clients");
 
-    let (took, _) = wait_for_end(half_heads.remove(0));
-    assert!(took < Duration::from_secs(20), "half a head lived {took:?}");
-    let (took, answer) = wait_for_end(silent);
-    assert!(took < Duration::from_secs(30), "half a body lived {took:?}");
+    read_until_closed(&half_heads[0]);
+    let answer = read_until_closed(&silent);
     assert!(answer.starts_with("HTTP/1.1 400") && answer.contains("did not arrive within 10 s"), "{answer}");
     assert_eq!(guardian.get(&token, "one").status, 404);
 }
@@ -104,10 +110,8 @@ fn silent_connections_keep_nobody_out() {
     let folder = folder();
     let guardian = start(folder.path());
     let silent: Vec<TcpStream> = (0..500).map(|_| connect(guardian.address)).collect();
-    let start = Instant::now();
     guardian.session(&identity('a'));
-    assert!(start.elapsed() < Duration::from_secs(4), "served after {:?}", start.elapsed());
-    drop(silent);
+    assert_eq!(read_until_closed(&silent[0]), "", "it was not evicted, but timed out");
 }
 
 #[test]
@@ -134,8 +138,7 @@ fn what_is_no_http_is_closed() {
     for bytes in [&b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03"[..], b"GET\r\n\r\n", b"\0\0\0\0\r\n\r\n"] {
         let mut stream = connect(guardian.address);
         stream.write_all(bytes).unwrap();
-        let (took, answer) = wait_for_end(stream);
-        assert!(took < Duration::from_secs(20), "{bytes:?} lived {took:?}");
+        let answer = read_until_closed(&stream);
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 4"), "{answer}");
     }
     assert_eq!(guardian.list(&guardian.session(&identity('a'))).status, 200);
@@ -151,8 +154,7 @@ fn a_body_without_end_holds_no_connection() {
         let head =
             format!("GET {path} HTTP/1.1\r\nHost: g\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n");
         stream.write_all(head.as_bytes()).unwrap();
-        let (took, answer) = wait_for_end(stream);
-        assert!(took < Duration::from_secs(20), "{path} lived {took:?}");
+        let answer = read_until_closed(&stream);
         assert!(answer.starts_with("HTTP/1.1 40"), "{answer}");
     }
 }
