@@ -1,17 +1,19 @@
 //! Makes a service's data directories, root's down to the last one, which is the service's alone, and private files in them.
 //! Never follows a symlink: a service that has been in there before may have left one.
 
-use std::ffi::{CString, OsString};
+use std::ffi::{CString, OsStr, OsString};
 use std::fs::File;
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path};
 
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat, renameat};
 use nix::sys::stat::{Mode, fchmod, fstat, mkdirat};
 use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, unlinkat};
+use zeroize::Zeroizing;
 
 use crate::sys;
 
@@ -19,6 +21,7 @@ use crate::sys;
 const OWN_MODE: Mode = Mode::S_IRWXU;
 /// Of those on the way that had to be made.
 const WAY_MODE: u32 = 0o755;
+const PRIVATE_MODE: u32 = 0o600;
 
 /// Makes `path` if it is missing and sees that it belongs to the user.
 pub(crate) fn ensure(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
@@ -43,12 +46,16 @@ fn hand_over(here: &OwnedFd, uid: u32, gid: u32) -> io::Result<()> {
 }
 
 /// Puts a file into a directory of a service. Only its user may read it; a crash leaves the old one or the new one.
-/// Folders that are missing inside the service's own are made.
+/// Folders that are missing inside the service's own are made. A file that is already right is only synced, so
+/// that a service can start on a full volume.
 pub fn write_private(path: &Path, (uid, gid): (u32, u32), content: &[u8]) -> io::Result<()> {
     let (Some(folder), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::Error::from_raw_os_error(libc::EINVAL));
     };
     let folder = open_inside(folder, uid, gid)?;
+    if let Some(file) = open_if_equal(&folder, name, (uid, gid), content) {
+        return file.sync_all().and_then(|()| File::from(folder).sync_all());
+    }
     let mut draft = OsString::from(".");
     draft.push(name);
     draft.push(".new");
@@ -57,12 +64,27 @@ pub fn write_private(path: &Path, (uid, gid): (u32, u32), content: &[u8]) -> io:
         Err(error) => return Err(error.into()),
     }
     let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
-    let mut file = File::from(openat(&folder, draft.as_os_str(), flags, Mode::S_IRUSR | Mode::S_IWUSR)?);
+    let mut file =
+        File::from(openat(&folder, draft.as_os_str(), flags, Mode::from_bits_truncate(PRIVATE_MODE))?);
     file.write_all(content)?;
     fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))?;
     file.sync_all()?;
     renameat(&folder, draft.as_os_str(), &folder, name)?;
     File::from(folder).sync_all()
+}
+
+/// Returns the file if it is what [`write_private`] would make. The service may have put anything in its place.
+fn open_if_equal(folder: &OwnedFd, name: &OsStr, owner: (u32, u32), content: &[u8]) -> Option<File> {
+    let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
+    let mut file = File::from(openat(folder, name, flags, Mode::empty()).ok()?);
+    let status = file.metadata().ok()?;
+    let found = (status.mode(), status.nlink(), (status.uid(), status.gid()), status.len());
+    if found != (libc::S_IFREG | PRIVATE_MODE, 1, owner, content.len() as u64) {
+        return None;
+    }
+    let mut bytes = Zeroizing::new(vec![0; content.len()]);
+    file.read_exact(&mut bytes).ok()?;
+    (*bytes == content).then_some(file)
 }
 
 /// Opens a directory, and makes what is missing of it below one that belongs to the user.
@@ -155,5 +177,28 @@ mod tests {
         assert!(!root.join("missing").exists());
         write_private(&root.join("two/deep/secret"), own, b"four").expect("written");
         assert_eq!(std::fs::read(root.join("two/deep/secret")).expect("read"), b"four");
+    }
+
+    #[test]
+    fn a_private_file_is_kept_only_if_it_is_right_in_every_way() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().canonicalize().expect("its path").join("secret");
+        let own = (nix::unistd::getuid().as_raw(), nix::unistd::getgid().as_raw());
+        let is_replaced = |content: &[u8]| {
+            let inode = || file.symlink_metadata().expect("it exists").ino();
+            let before = inode();
+            write_private(&file, own, content).expect("written");
+            inode() != before
+        };
+        write_private(&file, own, b"one").expect("written");
+        assert!(!is_replaced(b"one"));
+        assert!(is_replaced(b"two") && is_replaced(b"tw"));
+        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).expect("its mode");
+        assert!(is_replaced(b"tw"));
+        std::fs::hard_link(&file, file.with_extension("link")).expect("a link");
+        assert!(is_replaced(b"tw"));
+        std::fs::remove_file(&file).expect("removed");
+        nix::unistd::mkfifo(&file, Mode::from_bits_truncate(PRIVATE_MODE)).expect("a pipe");
+        assert!(is_replaced(b""));
     }
 }
