@@ -6,12 +6,14 @@ use std::process::{Command, Stdio};
 
 use serde::Deserialize;
 
-use crate::workspace::{self, TestTarget, Workspace};
+use crate::workspace::{self, TestTarget, UnitProgram, Workspace};
 
 /// Named to cargo, it keeps our flags from macros and build scripts.
 pub(crate) const TARGET: &str = "x86_64-unknown-linux-gnu";
 /// There is no loader in an initramfs, and there are no libraries for our programs in an image.
 pub(crate) const STATIC: &str = "-Ctarget-feature=+crt-static";
+/// The package whose tests start a stand-in for the wallet program, and the arguments that compile it.
+const WALLET: (&str, [&str; 2]) = ("orama", ["--example", "fake-rw"]);
 
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
@@ -55,7 +57,7 @@ pub fn programs_folder(
         false => (vec!["--example", "with_dev_dependencies"], "debug"),
     };
     arguments.extend(names.iter().flat_map(|name| ["--bin", name]));
-    compile(workspace, &arguments, &names.join(", "))?;
+    compile(cargo(workspace, "build").args(arguments), &names.join(", "))?;
     Ok(workspace.target.join(TARGET).join(folder))
 }
 
@@ -79,7 +81,40 @@ pub fn probes_folder(workspace: &Workspace) -> PathBuf {
 
 /// Compiles what plain `cargo test` would run, and the wallet program that the CLI's tests start.
 pub fn unit_tests(workspace: &Workspace) -> Result<Vec<Executable>, BuildError> {
-    compile(workspace, &["--tests", "--example", "fake-rw"], "the unit tests")
+    compile(cargo(workspace, "build").arg("--tests").args(WALLET.1), "the unit tests")
+}
+
+/// Compiles only these of the unit tests' programs. They and their dependencies are those of [`unit_tests`].
+pub fn some_unit_tests(
+    workspace: &Workspace,
+    programs: &[UnitProgram],
+) -> Result<Vec<Executable>, BuildError> {
+    let mut executables = Vec::new();
+    for kind in ["lib", "bin", "test"] {
+        let programs = Vec::from_iter(programs.iter().filter(|program| program.kind == kind));
+        if programs.is_empty() {
+            continue;
+        }
+        // `cargo build` compiles no tests of a library or a program, and `cargo test` would make a test of the wallet.
+        let mut command = cargo(workspace, if kind == "test" { "build" } else { "test" });
+        command.args((kind != "test").then_some("--no-run"));
+        if kind == "lib" {
+            command.arg("--lib").args(without_other_libraries(workspace, &programs));
+        } else {
+            command.args(programs.iter().map(|program| format!("--{kind}={}", program.name)));
+        }
+        if kind == "test" && programs.iter().any(|program| program.package == WALLET.0) {
+            command.args(WALLET.1);
+        }
+        executables.extend(compile(&mut command, "the unit tests")?);
+    }
+    Ok(executables)
+}
+
+/// `--lib` takes no name. The package in xtask/features stays selected, and asks for the features of those left out.
+fn without_other_libraries(workspace: &Workspace, kept: &[&UnitProgram]) -> Vec<String> {
+    let others = workspace.libraries().filter(|name| kept.iter().all(|program| program.package != *name));
+    others.map(|name| format!("--exclude={name}")).collect()
 }
 
 /// Compiles test targets with `test = false`, which `--tests` leaves out even when they are named beside it.
@@ -88,13 +123,12 @@ pub fn separate_tests(workspace: &Workspace, targets: &[TestTarget]) -> Result<V
         return Ok(Vec::new());
     }
     let arguments: Vec<&str> = targets.iter().flat_map(|target| ["--test", &target.name]).collect();
-    compile(workspace, &arguments, "the tests")
+    compile(cargo(workspace, "build").args(arguments), "the tests")
 }
 
 /// Builds as the user who called us, so that nothing in the target directory belongs to root.
-fn compile(workspace: &Workspace, targets: &[&str], what: &str) -> Result<Vec<Executable>, BuildError> {
-    let mut command = cargo(workspace, "build");
-    command.args(targets).args(["--message-format", "json-render-diagnostics"]);
+fn compile(command: &mut Command, what: &str) -> Result<Vec<Executable>, BuildError> {
+    command.args(["--message-format", "json-render-diagnostics"]);
     let output = command.stdin(Stdio::null()).stderr(Stdio::inherit()).output().map_err(BuildError::Start)?;
     if !output.status.success() {
         return Err(BuildError::Failed(what.to_owned()));
@@ -128,7 +162,25 @@ fn executables(messages: &str) -> Vec<Executable> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
+
+    #[test]
+    fn leaving_libraries_out_changes_no_feature_of_a_dependency() {
+        let workspace = Workspace::find().unwrap();
+        let features = |selection: &[String]| {
+            let mut tree = cargo(&workspace, "tree");
+            tree.args(["--frozen", "--prefix=none", "--format={p} with {f}"]).args(selection);
+            let output = tree.output().unwrap();
+            assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            let text = String::from_utf8(output.stdout).unwrap();
+            BTreeSet::from_iter(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()))
+        };
+        let (all, fewest) = (features(&[]), features(&without_other_libraries(&workspace, &[])));
+        let missing = Vec::from_iter(all.difference(&fewest));
+        assert!(missing.is_empty(), "add to xtask/features/Cargo.toml what brings in {missing:#?}");
+    }
 
     #[test]
     fn test_programs_are_found_among_the_messages() {

@@ -43,6 +43,17 @@ pub struct TestTarget {
     pub source: PathBuf,
 }
 
+/// A test program that plain `cargo test` runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnitProgram {
+    pub(crate) package: String,
+    pub(crate) name: String,
+    /// Cargo's word: `lib`, `bin` or `test`.
+    pub(crate) kind: String,
+    /// Its first source file.
+    pub source: PathBuf,
+}
+
 #[derive(Debug, thiserror::Error)]
 pub enum WorkspaceError {
     #[error("cannot run cargo metadata")]
@@ -82,6 +93,25 @@ impl Workspace {
     /// Every test target that plain `cargo test` does not run, in the order of the manifests.
     pub fn separate_tests(&self) -> Vec<TestTarget> {
         self.tests(false)
+    }
+
+    pub fn unit_programs(&self) -> Vec<UnitProgram> {
+        let mut found = Vec::new();
+        for package in &self.packages {
+            found.extend(package.targets.iter().filter(|target| target.test).map(|target| UnitProgram {
+                package: package.name.clone(),
+                name: target.name.clone(),
+                kind: target.kind.concat(),
+                source: target.src_path.clone(),
+            }));
+        }
+        found
+    }
+
+    /// The names of the packages that have a library.
+    pub(crate) fn libraries(&self) -> impl Iterator<Item = &str> {
+        let has_library = |package: &&Package| package.targets.iter().any(|target| target.kind == ["lib"]);
+        self.packages.iter().filter(has_library).map(|package| package.name.as_str())
     }
 
     /// Test targets that plain `cargo test` runs, or the others.

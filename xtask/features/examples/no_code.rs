@@ -1,0 +1,3 @@
+//! Cargo refuses a package without a target. This package exists for its manifest.
+
+fn main() {}
