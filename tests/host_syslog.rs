@@ -1,6 +1,6 @@
 //! Logs are shipped: to a real rsyslogd, in the clear and by TLS, across its restart; and in the form of Loki's push API.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -40,7 +40,7 @@ async fn rsyslog_gets_the_lines_of_the_named_profiles_also_after_it_was_away() {
     for tls in [false, true] {
         let folder = tempfile::tempdir().unwrap();
         let (path, at) = (|name| folder.path().join(name), folder.path().display());
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = orama_testing::net::reserved_port();
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         std::fs::write(path("crt"), made.cert.pem()).unwrap();
         std::fs::write(path("key"), made.signing_key.serialize_pem()).unwrap();

@@ -3,6 +3,8 @@
 
 #[path = "layers/facts.rs"]
 mod facts;
+#[path = "layers/luck.rs"]
+mod luck;
 #[path = "layers/modules.rs"]
 mod modules;
 
@@ -124,7 +126,7 @@ fn packages() -> Vec<Package> {
         let folder = root().join(&member);
         let layer = match member.as_str() {
             "." => Layer::Agent,
-            "dev" | "tests/sim" => Layer::Dev,
+            "dev" | "tests/sim" | "xtask/features" => Layer::Dev,
             "actors" => Layer::Actors,
             "qemu-tests" | "qemu-tests/abuser" | "qemu-tests/probes" | "tools" | "xtask" => Layer::Tools,
             "tests/sim/kernel" => Layer::Tools,

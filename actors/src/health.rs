@@ -153,15 +153,10 @@ mod tests {
         assert!(actor.report().is_none(), "a node that is not up yet has no gateway to report to");
         actor.every(Duration::from_millis(20)).start();
         facts.set_phase(Phase::Running, "");
-        for _ in 0..200 {
-            if let Some(report) = taken.lock().unwrap().first() {
-                assert_eq!((report.node_id.as_str(), report.version.as_str()), ("node-10.0.0.4", "1.2.3"));
-                assert!(report.healthy && report.timestamp.ends_with('Z'));
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        panic!("no report came");
+        orama_testing::wait::until("a report", || !taken.lock().unwrap().is_empty()).await;
+        let report = &taken.lock().unwrap()[0];
+        assert_eq!((report.node_id.as_str(), report.version.as_str()), ("node-10.0.0.4", "1.2.3"));
+        assert!(report.healthy && report.timestamp.ends_with('Z'));
     }
 
     #[test]

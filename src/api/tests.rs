@@ -316,8 +316,10 @@ async fn no_member_of_the_mesh_keeps_the_gateway_out() {
         format!("GET /v1/agent/nothing HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {TOKEN}\r\n\r\n");
     gateway.write_all(request.as_bytes()).await.unwrap();
     let mut answer = [0; 12];
-    let read = tokio::time::timeout(Duration::from_secs(4), gateway.read_exact(&mut answer)).await;
+    let read = tokio::time::timeout(orama_testing::wait::LIMIT, gateway.read_exact(&mut answer)).await;
     assert!(read.is_ok_and(|read| read.is_ok()) && answer == *b"HTTP/1.1 404", "{answer:?}");
+    let first = crowd[0].read(&mut answer).await;
+    assert!(!matches!(first, Ok(1..)), "it was not evicted, but timed out");
     server.abort();
 }
 

@@ -102,22 +102,23 @@ mod tests {
     #[expect(clippy::zombie_processes, reason = "a child that nobody waits for is what is tested")]
     fn a_real_orphan_is_collected_and_an_owned_child_is_not_stolen() {
         let me = std::process::id() as i32;
-        let mut owned = std::process::Command::new("/bin/true").spawn().unwrap();
-        let mut orphans = Orphans::default();
-        while zombies_of(Path::new("/proc"), me).is_empty() {
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        // The real /proc also lists the children of other tests, which a scan would take from them.
+        let proc = tempfile::tempdir().unwrap();
+        let zombie = || {
+            let child = std::process::Command::new("/bin/true").spawn().unwrap();
+            let pid = child.id().to_string();
+            std::os::unix::fs::symlink(Path::new("/proc").join(&pid), proc.path().join(&pid)).unwrap();
+            orama_testing::wait::blocking::until("a zombie", || !zombies_of(proc.path(), me).is_empty());
+            child
+        };
+        let (mut owned, mut orphans) = (zombie(), Orphans::default());
         // The first scan only records the zombie, so its owner still gets the exit code.
-        assert_eq!(collect(&mut orphans, Path::new("/proc"), me), 0);
+        assert_eq!(collect(&mut orphans, proc.path(), me), 0);
         assert!(owned.wait().unwrap().success());
 
-        let forgotten = std::process::Command::new("/bin/true").spawn().unwrap();
-        let pid = forgotten.id() as i32;
-        while !zombies_of(Path::new("/proc"), me).iter().any(|z| z.pid == pid) {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        collect(&mut orphans, Path::new("/proc"), me);
-        assert_eq!(collect(&mut orphans, Path::new("/proc"), me), 1);
+        let pid = zombie().id();
+        assert_eq!(collect(&mut orphans, proc.path(), me), 0);
+        assert_eq!(collect(&mut orphans, proc.path(), me), 1);
         assert!(!Path::new(&format!("/proc/{pid}")).exists());
     }
 }

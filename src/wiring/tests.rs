@@ -159,12 +159,12 @@ impl Platform for Machine {
 }
 
 impl Machine {
-    fn new(number: u8) -> Self {
+    fn new() -> Self {
         let screen =
             Screen { terminal: Arc::new(Terminal::on(Vec::new()).unwrap()), log: Default::default() };
         Self {
             folder: tempfile::tempdir().unwrap(),
-            address: [127, 53, std::process::id() as u8, number],
+            address: orama_testing::net::reserved_address().octets(),
             registry: OnceCell::new(),
             screen: Arc::new(screen),
             is_on_trial: false,
@@ -249,14 +249,14 @@ impl Machine {
 async fn until(what: &str, holds: impl Fn() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < Duration::from_secs(60), "timed out waiting for {what}");
+        assert!(began.elapsed() < orama_testing::wait::LIMIT, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 #[actix::test]
 async fn every_loop_and_actor_recovers_from_a_panic_and_is_reported() {
-    let machine = Machine::new(1);
+    let machine = Machine::new();
     let test = async {
         let mut tasks = machine.tasks().await;
         tasks.retain(|task| task.status().state != State::Finished);
@@ -282,7 +282,7 @@ async fn every_loop_and_actor_recovers_from_a_panic_and_is_reported() {
 
 #[actix::test]
 async fn the_date_of_the_image_reaches_the_status_and_the_doctor() {
-    let machine = Machine::new(6);
+    let machine = Machine::new();
     let test = async {
         machine.tasks().await;
         let status = machine.get("/v1/agent/status").await;
@@ -295,7 +295,7 @@ async fn the_date_of_the_image_reaches_the_status_and_the_doctor() {
 
 #[actix::test]
 async fn a_failing_log_shipper_raises_an_alarm_and_a_failing_api_reboots() {
-    let machine = Machine::new(2);
+    let machine = Machine::new();
     let reached_api = OnceCell::new();
     let test = async {
         let tasks = machine.tasks().await;
@@ -318,7 +318,7 @@ async fn a_failing_log_shipper_raises_an_alarm_and_a_failing_api_reboots() {
 
 #[actix::test]
 async fn actors_that_follow_statements_keep_failing_without_a_reboot() {
-    let machine = Machine::new(3);
+    let machine = Machine::new();
     let test = async {
         let tasks = machine.tasks().await;
         let facts = &machine.registry.get().unwrap().facts;
@@ -336,7 +336,7 @@ async fn actors_that_follow_statements_keep_failing_without_a_reboot() {
 
 #[actix::test]
 async fn a_release_on_trial_reboots_when_its_settings_actor_keeps_failing() {
-    let machine = Machine { is_on_trial: true, ..Machine::new(4) };
+    let machine = Machine { is_on_trial: true, ..Machine::new() };
     let test = async {
         let tasks = machine.tasks().await;
         let task = tasks.iter().find(|task| task.name() == "settings").unwrap();
@@ -351,7 +351,7 @@ async fn a_release_on_trial_reboots_when_its_settings_actor_keeps_failing() {
 
 #[actix::test]
 async fn statements_and_settings_are_loaded_before_the_volume_is_ready() {
-    let machine = Machine::new(5);
+    let machine = Machine::new();
     let test = async {
         let tasks = machine.tasks().await;
         let Registry { facts, .. } = machine.registry.get().unwrap();
@@ -370,7 +370,7 @@ async fn statements_and_settings_are_loaded_before_the_volume_is_ready() {
 #[actix::test]
 async fn a_node_leaves_although_the_request_loses_its_connection() {
     use futures_util::FutureExt as _;
-    let machine = Machine::new(7);
+    let machine = Machine::new();
     let test = async {
         let tasks = machine.tasks().await;
         let registry = machine.registry.get().unwrap();

@@ -1,6 +1,7 @@
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
-use std::time::Instant;
+
+use orama_testing::net::read_until_closed;
 
 use super::*;
 
@@ -28,11 +29,8 @@ fn serve_code() -> Served {
 async fn raw(address: SocketAddr, request: &'static str) -> String {
     let exchange = tokio::task::spawn_blocking(move || {
         let mut stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
-        let mut answer = Vec::new();
-        let _ = stream.read_to_end(&mut answer);
-        String::from_utf8_lossy(&answer).into_owned()
+        read_until_closed(&stream)
     });
     exchange.await.unwrap()
 }
@@ -76,7 +74,6 @@ async fn refuses_everything_else() {
 #[actix::test]
 async fn a_slow_client_and_an_endless_head_are_cut_off() {
     let page = serve_code();
-    let start = Instant::now();
     let slow = raw(page.address, "GET / HTTP/1.1\r\nHost: x\r\nX-Slow: ");
     let address = page.address;
     let endless = tokio::task::spawn_blocking(move || {
@@ -87,8 +84,7 @@ async fn a_slow_client_and_an_endless_head_are_cut_off() {
         (0..4096).take_while(|_| stream.write_all(&block).is_ok()).count()
     });
     let (slow, endless) = tokio::join!(slow, endless);
-    assert!(slow.is_empty() || slow.starts_with("HTTP/1.1 408"), "{slow}");
-    assert!(start.elapsed() < Duration::from_secs(15), "{:?}", start.elapsed());
+    assert!(slow.starts_with("HTTP/1.1 408"), "{slow}");
     assert!(endless.unwrap() < 4096, "64 MiB of head were taken");
     page.handle.stop(false).await;
 }
@@ -97,10 +93,8 @@ async fn a_slow_client_and_an_endless_head_are_cut_off() {
 async fn a_crowd_that_says_nothing_keeps_nobody_out() {
     let page = serve_code();
     let crowd: Vec<_> = (0..3 * CONNECTIONS_MAX).map(|_| TcpStream::connect(page.address).unwrap()).collect();
-    let start = Instant::now();
     let answer = raw(page.address, "GET / HTTP/1.1\r\nHost: x\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
-    drop(crowd);
+    assert_eq!(read_until_closed(&crowd[0]), "", "it was not evicted, but timed out");
     page.handle.stop(false).await;
 }

@@ -270,7 +270,7 @@ async fn a_service_that_is_one_on_all_nodes_waits_until_the_others_are_known() {
 
 #[actix::test]
 async fn services_start_in_order_and_stop_with_their_processes() {
-    let port = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
+    let port = orama_testing::net::reserved_port();
     let mut first = plan("rqlite", &[]);
     first.readiness =
         ReadinessPlan::Probe(ProbePlan::Tcp(Arc::new(move |vars| format!("{}:{port}", vars.wg_ip))));
@@ -314,7 +314,7 @@ async fn services_start_in_order_and_stop_with_their_processes() {
 
 #[actix::test]
 async fn only_the_gateway_starts_before_the_registry_is_ready() {
-    let port = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap().port();
+    let port = orama_testing::net::reserved_port();
     let mut registry = plan("registry", &[]);
     registry.readiness =
         ReadinessPlan::Probe(ProbePlan::Tcp(Arc::new(move |vars| format!("{}:{port}", vars.wg_ip))));

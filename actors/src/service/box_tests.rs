@@ -226,5 +226,6 @@ async fn a_log_is_bounded_and_readable_while_a_service_writes_hard() {
     house.stop_all().await;
     let files: Vec<_> =
         std::fs::read_dir(house.logs.path()).unwrap().map(|f| f.unwrap().file_name()).collect();
-    assert_eq!(files.len(), 2, "{files:?}");
+    // The last output may still be causing a rotation, in the middle of which only the older file exists.
+    assert!(files.iter().all(|name| name == "olric.log" || name == "olric.log.1"), "{files:?}");
 }

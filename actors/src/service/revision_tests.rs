@@ -26,7 +26,8 @@ const APP: &str = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\n
                    seccomp.mode = 'audit'\nseccomp.sets = ['base']\n";
 const ENFORCE: &str = "[services.app]\nmode = 'enforce'\n";
 const FILE: &str = "agent/profile-app.json";
-const SHORT: Duration = Duration::from_millis(300);
+/// A trial lasts this long, and must also restart the service within this time, on a busy machine too.
+const SHORT: Duration = Duration::from_secs(3);
 /// A trial so long that the test times out before the trial could pass.
 const LONG: Duration = Duration::from_secs(40);
 

@@ -89,7 +89,7 @@ async fn too_many_panics_escalate_once_and_leave_the_link_empty() {
         wait_for_generation(&link, generation).await;
         assert_eq!(link.ask(Break("again")).await, Err(Unavailable::Closed));
     }
-    tokio::time::timeout(Duration::from_secs(5), supervisor).await.unwrap().unwrap();
+    tokio::time::timeout(orama_testing::wait::LIMIT, supervisor).await.unwrap().unwrap();
     let gave_up = hears.recv().await.unwrap();
     assert_eq!((gave_up.actor.as_str(), gave_up.panics), ("restless", 4));
     assert!(gave_up.last.starts_with("again"));
@@ -103,7 +103,7 @@ async fn an_actor_that_stops_by_itself_has_finished() {
     let link = Link::<Echo>::default();
     let supervisor = supervise("brief", &link, &book, PATIENT, |_| (), |generation| Echo { generation });
     link.ask(Finish).await.unwrap();
-    tokio::time::timeout(Duration::from_secs(5), supervisor).await.unwrap().unwrap();
+    tokio::time::timeout(orama_testing::wait::LIMIT, supervisor).await.unwrap().unwrap();
     assert_eq!(link.ask(Generation).await, Err(Unavailable::Absent));
     assert!(book.read().is_empty());
 }

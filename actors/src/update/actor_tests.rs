@@ -370,8 +370,9 @@ impl Node {
     }
 }
 
-fn addresses(network: u8, count: u8) -> Vec<Ipv4Addr> {
-    (1..=count).map(|last| Ipv4Addr::new(127, 97, network, last)).collect()
+fn addresses(count: u8) -> Vec<Ipv4Addr> {
+    let network = orama_testing::net::Loopback::reserve();
+    (1..=count).map(|last| network.address(last)).collect()
 }
 
 #[actix::test]
@@ -380,7 +381,7 @@ async fn twenty_nodes_take_most_of_a_release_from_each_other() {
     let (old, new) = (root(b"one line"), root(b"another line"));
     publish(folder.path(), "1.1.0", &new);
     let server = Server::start(folder.path());
-    let all = addresses(1, 20);
+    let all = addresses(20);
     let nodes = all.iter().map(|own| {
         let others = all.iter().copied().filter(|other| other != own).collect();
         Node::start(*own, others, &old, Some(server.url.clone()))
@@ -414,7 +415,7 @@ async fn a_node_reports_the_minimum_age_only_while_it_waits_for_it() {
     let folder = tempfile::tempdir().unwrap();
     publish(folder.path(), "1.1.0", &[1; 8192]);
     let (minimum_age, first_check) = (Duration::from_secs(48 * 3600), Some(Duration::ZERO));
-    let (all, url) = (addresses(41, 2), Server::start(folder.path()).url);
+    let (all, url) = (addresses(2), Server::start(folder.path()).url);
     let start = |own, runs: &[u8]| {
         let options = Options { minimum_age, first_check, ..Options::default() };
         Node::start_with(own, vec![], runs, Some(url.clone()), options)
@@ -443,7 +444,7 @@ async fn a_node_that_slept_takes_the_releases_between() {
         publish_for(folder.path(), &format!("1.{release}.0"), &[release; 8192], release.into());
     }
     let server = Server::start(folder.path());
-    let [own] = addresses(4, 1)[..] else { panic!("one") };
+    let [own] = addresses(1)[..] else { panic!("one") };
     let node = Node::start(own, vec![], &old, Some(server.url.clone()));
     node.order(UpdateOrder::Check).await;
     let status = node.wait(|status| status.state == UpdateState::Ready).await;
@@ -458,7 +459,7 @@ async fn a_change_of_signers_reaches_a_node_that_missed_it() {
     let (oldest, old) = (root(b"one line"), root(b"another line"));
     publish(folder.path(), "1.1.0", &old);
     let server = Server::start(folder.path());
-    let [first, second] = addresses(5, 2)[..] else { panic!("two") };
+    let [first, second] = addresses(2)[..] else { panic!("two") };
     let neighbour = Node::start(first, vec![], &oldest, Some(server.url.clone()));
     neighbour.order(UpdateOrder::Check).await;
     neighbour.wait(|status| status.state == UpdateState::Ready).await;
@@ -479,7 +480,7 @@ async fn what_the_newest_needs_first_may_come_from_a_neighbour() {
     publish(folder.path(), "1.0.0", &old);
     let between = publish(folder.path(), "1.1.0", &root(b"another line"));
     let server = Server::start(folder.path());
-    let [first, second] = addresses(8, 2)[..] else { panic!("two") };
+    let [first, second] = addresses(2)[..] else { panic!("two") };
     let neighbour = Node::start(first, vec![], &old, Some(server.url.clone()));
     neighbour.order(UpdateOrder::Check).await;
     neighbour.wait(|status| status.state == UpdateState::Ready).await;
@@ -508,7 +509,7 @@ impl Handler<Tick> for UpdateActor {
 /// A command to start all services takes the node out of the phase `running` for a moment.
 #[actix::test]
 async fn what_is_ready_stays_until_the_volume_is_closed() {
-    let [own] = addresses(6, 1)[..] else { panic!("one") };
+    let [own] = addresses(1)[..] else { panic!("one") };
     let node = Node::with_release(own).await;
     node.facts.set_phase(Phase::StartingServices, "");
     node.link.ask(Tick).await.unwrap();
@@ -521,7 +522,7 @@ async fn what_is_ready_stays_until_the_volume_is_closed() {
 /// downloading the fix has already overwritten the rollback target.
 #[actix::test]
 async fn only_a_reshare_in_progress_keeps_a_node_from_its_update() {
-    for (own, waits) in addresses(18, 2).into_iter().zip(["waiting", "sweeping"]) {
+    for (own, waits) in addresses(2).into_iter().zip(["waiting", "sweeping"]) {
         let node = Node::with_release(own).await;
         let apply_in = async |state: &str| {
             let status = serde_json::json!({
@@ -541,7 +542,7 @@ async fn only_a_reshare_in_progress_keeps_a_node_from_its_update() {
 
 #[actix::test]
 async fn a_node_with_a_forked_replica_is_updated_only_after_the_fork() {
-    let node = Node::with_release(Ipv4Addr::new(127, 96, 3, 1)).await;
+    let node = Node::with_release(addresses(1)[0]).await;
     let apply = async || node.link.ask(Order { order: UpdateOrder::Apply, version: None }).await.unwrap();
     node.facts.set_alarm("fork-rqlite", "the other nodes went on without writes that this node has");
     assert!(matches!(apply().await, Err(OrderRefused::NotNow(why)) if why.contains("forked")));
@@ -551,7 +552,7 @@ async fn a_node_with_a_forked_replica_is_updated_only_after_the_fork() {
 
 #[actix::test]
 async fn a_release_on_trial_knows_which_services_were_sick_before_it() {
-    let [own, next] = addresses(7, 2)[..] else { panic!("two") };
+    let [own, next] = addresses(2)[..] else { panic!("two") };
     let node = Node::with_release(own).await;
     let states = [("olric", "backoff"), ("rqlite", "running"), ("ipfs", "stopped"), ("gateway", "stopping")];
     node.facts.set_alarm("failed-retried", "it was given up, and runs only for a moment");
@@ -580,7 +581,7 @@ async fn a_release_comes_from_a_node_alone_and_only_its_difference() {
     publish(folder.path(), "1.0.0", &old);
     publish(folder.path(), "1.1.0", &new);
     let server = Server::start(folder.path());
-    let [first, second] = addresses(2, 2)[..] else { panic!("two") };
+    let [first, second] = addresses(2)[..] else { panic!("two") };
     let one = Node::start(first, vec![], &old, Some(server.url.clone()));
     one.order(UpdateOrder::Check).await;
     let status = one.wait(|status| status.state == UpdateState::Ready).await;
@@ -602,7 +603,7 @@ async fn what_is_not_signed_or_not_newer_is_told_and_left() {
     let old = root(b"one line");
     publish(folder.path(), "1.0.0", &old);
     let server = Server::start(folder.path());
-    let [own] = addresses(3, 1)[..] else { panic!("one") };
+    let [own] = addresses(1)[..] else { panic!("one") };
     let node = Node::start(own, vec![], &old, Some(server.url.clone()));
     node.order(UpdateOrder::Check).await;
     let status = node.wait(|status| status.why.is_some()).await;
@@ -628,7 +629,7 @@ async fn after_a_succession_the_new_owner_signs_releases_and_the_founder_does_no
     let next = Succession::new((&founder.into(), &cluster), (1, vec![holder]), []).unwrap();
     let owner = next.signed(&[wallet().sign(&next.text()), successor.sign(&next.text())]).unwrap();
     let cases = [(false, false), (false, true), (true, false), (true, true)];
-    for (address, (names_signers, is_taken)) in addresses(19, 4).into_iter().zip(cases) {
+    for (address, (names_signers, is_taken)) in addresses(4).into_iter().zip(cases) {
         let signer = if is_taken { SecretKey::from_bytes(&[0x22; 32]).unwrap() } else { wallet() };
         let folder = tempfile::tempdir().unwrap();
         publish_by(folder.path(), "1.1.0", &[2; 8192], 0, &[signer]);

@@ -81,7 +81,7 @@ async fn a_neighbour_with_one_damaged_piece_gives_the_others() {
         .await
         .unwrap();
     held.put(&wanted[7].0, b"damaged").unwrap();
-    let address = Ipv4Addr::new(127, 98, 2, 1);
+    let address = orama_testing::net::reserved_address();
     actix_rt::spawn(serve(neighbour.path(), address).unwrap());
     let node = Pieces {
         from: "neighbour".into(),
@@ -103,7 +103,8 @@ async fn a_neighbour_with_one_damaged_piece_gives_the_others() {
 #[actix::test]
 async fn twenty_nodes_behind_a_thin_line_take_at_most_twice_the_time_of_one() {
     let (seed, wanted, line) = seed(PIECES);
-    let addresses: Vec<Ipv4Addr> = (1..=NODES).map(|last| Ipv4Addr::new(127, 98, 1, last)).collect();
+    let network = orama_testing::net::Loopback::reserve();
+    let addresses: Vec<Ipv4Addr> = (1..=NODES).map(|last| network.address(last)).collect();
     let node = |address: &Ipv4Addr| Pieces {
         from: address.to_string(),
         folder: format!("http://{address}:{RELEASE_PORT}/pieces"),

@@ -16,7 +16,7 @@ use crate::removed::{boot, enroll, holders, key, tell, wallet};
 use crate::support::guardians::{self, Guardians};
 use crate::support::{Node, Options, power_on_with, until};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 const OLD: &str = "192.0.2.7:51820";
 
 fn in_wireguard<T>(node: &Node, last: u8, look: impl FnOnce(&mut PeerStatus) -> T) -> T {

@@ -26,7 +26,7 @@ use orama_volume::{
     CrashPoint, DataVolume, DirectoryVolume, EarlyState, MacKey, PrivateKeyText, Probe, WireguardState,
 };
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 /// A node whose power can be cut.
 pub struct Powered {
@@ -211,7 +211,7 @@ async fn a_power_cut_at_any_write_leaves_a_volume_that_opens() {
             node.wait_for(Phase::Running, SOON).await;
             let start = Instant::now();
             while node.volume.probe().is_ok() {
-                assert!(start.elapsed() < SOON, "the power did not go at write {write}");
+                assert!(Instant::now() < start + SOON, "the power did not go at write {write}");
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
             node.cut_power();
@@ -327,7 +327,7 @@ async fn an_actor_made_anew_goes_on_from_the_disk() {
 async fn slow_network(guardians: &Guardians, slow: &Arc<AtomicBool>) -> u16 {
     use tokio::io::AsyncWriteExt as _;
     use tokio::net::{TcpListener, TcpStream};
-    let port = crate::support::free_address(guardians::ip(0)).port();
+    let port = orama_testing::net::reserved_port();
     for ip in (0..guardians::COUNT.into()).map(guardians::ip) {
         let (listener, guardian) = (TcpListener::bind((ip, port)).await.unwrap(), (ip, guardians.port));
         let slow = Arc::clone(slow);

@@ -18,7 +18,7 @@ use orama_volume::DirectoryVolume;
 use orama_wallet::SecretKey;
 use orama_wallet::statement::{self, UtcSeconds};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 fn options(gateway: &Gateway, guardians: &Guardians) -> Options {
     Options {

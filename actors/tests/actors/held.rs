@@ -30,7 +30,7 @@ use vault_guardian::{
 };
 use zeroize::Zeroizing;
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 const OWN: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 4);
 
 /// A node with its own guardian. The guardian runs on a separate thread, in place of its separate process.
@@ -62,7 +62,7 @@ async fn boot_with(volume: DirectoryVolume, guardians: &Guardians, owner: Option
     let folder = tempfile::tempdir().unwrap();
     let socket = folder.path().join("guardian").join("agent.sock");
     serve(AgentSocket::bind(&socket, uid()).unwrap(), node.held.clone());
-    let listen = crate::support::free_address(OWN);
+    let listen = SocketAddr::from((OWN, 0));
     let (started, starting) = tokio::sync::oneshot::channel();
     let config = Config {
         store: StorePlace::Agent(socket.clone()),
@@ -360,13 +360,12 @@ async fn strangers_and_nonsense_get_nothing_and_stop_nobody() {
         assert_eq!(ask(cut).await, "");
     }
     // Sixteen idle connections reach the limit, so another is served only after one of them has timed out.
-    let mut silent = Vec::new();
+    let (mut silent, began) = (Vec::new(), std::time::Instant::now());
     for _ in 0..16 {
         silent.push(tokio::net::UnixStream::connect(&keeper.socket).await.unwrap());
     }
-    let late = std::time::Instant::now();
     assert!(ask(b"{\"hello\":{}}\n").await.contains("\"hello\":"));
-    assert!(late.elapsed() > Duration::from_secs(5), "they did not take the places");
+    assert!(began.elapsed() > Duration::from_secs(5), "they did not take the places");
     drop(silent);
 }
 

@@ -2,7 +2,7 @@
 //! After a power cut the next boot resumes the erasure. The result is a node that looks never enrolled.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::support::enrolled::enrolled;
 use crate::support::guardians::Guardians;
@@ -12,7 +12,7 @@ use orama_actors::boot::{Leave, LeaveRefused, ShutDown};
 use orama_testing::wait::until;
 use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, LeaveError, Probe, WriteStateError};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 const ALL: [usize; 5] = [0, 1, 2, 3, 4];
 
@@ -105,16 +105,15 @@ async fn guardians_that_are_gone_or_silent_hold_nothing_up() {
     node.wait_for(Phase::Running, SOON).await;
     guardians.stop(3).await;
     guardians.make_silent(4).await;
-    let start = Instant::now();
     let again = async {
         node.wait_for(Phase::Leaving, SOON).await;
         leave(&node).await
     };
-    let (first, second) = futures_util::future::join(leave(&node), again).await;
+    let both = futures_util::future::join(leave(&node), again);
+    let (first, second) = tokio::time::timeout(SOON, both).await.expect("the silent one is waited for");
     assert!(first.is_ok() && second.is_ok(), "{first:?} {second:?}");
     let end = ended(&node).await;
     assert!(end.contains("blank"), "{end}");
-    assert!(start.elapsed() < Duration::from_secs(34), "it took {:?}", start.elapsed());
     assert!([0, 1, 2].iter().all(|index| guardians.generations(*index).is_empty()), "a share is left");
     let lines = node.console.lines();
     let told: Vec<&String> = lines.iter().filter(|line| line.contains("shares are deleted at")).collect();

@@ -62,7 +62,7 @@ async fn a_node_that_lost_every_share_reshares_and_unlocks_after_a_power_cut() {
         let after = wait_custody(&node, |custody| custody.generation > before.generation).await;
         assert_eq!((after.n, after.holders.iter().any(|holder| holder.lost)), (5, false));
         node.cut_power();
-        boot(base.path(), &guardians).wait_for(Phase::Running, Duration::from_secs(20)).await;
+        boot(base.path(), &guardians).wait_for(Phase::Running, orama_testing::wait::LIMIT).await;
     }
 }
 

@@ -19,7 +19,7 @@ use zeroize::Zeroizing;
 
 mod liars;
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 fn key(byte: u8) -> String {
     PrivateKey::from_bytes(Zeroizing::new([byte; 32])).public().to_string()

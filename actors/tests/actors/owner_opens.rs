@@ -20,7 +20,7 @@ use orama_wallet::{SecretKey, open, opened_key, sealed_from_text};
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 fn owner() -> SecretKey {
     SecretKey::from_bytes(&[0x11; 32]).unwrap()

@@ -20,7 +20,7 @@ use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, Probe};
 use orama_wallet::statement::{Recovery, Unlock, UnlockKind, UtcSeconds, WireguardKey};
 use orama_wallet::{SecretKey, Signature, open, open_between, opened_key, sealed_from_text};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 fn owner() -> SecretKey {
     SecretKey::from_bytes(&[0x11; 32]).unwrap()

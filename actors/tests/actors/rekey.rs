@@ -25,7 +25,7 @@ use crate::support::enrolled::{provision_as, setup};
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on_with, until};
 
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = orama_testing::wait::LIMIT;
 const CLUSTER: &str = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
 const FOUNDER: u8 = 1;
 
@@ -122,7 +122,7 @@ async fn fetch(
         match renew(node, owner, receipt).await {
             Ok(renewed) => return Some(renewed),
             Err(_) if volume.probe().is_err() => return None,
-            Err(problem) => assert!(problem.status() == 503 && start.elapsed() < SOON, "{problem:?}"),
+            Err(problem) => assert!(problem.status() == 503 && Instant::now() < start + SOON, "{problem:?}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

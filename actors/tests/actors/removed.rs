@@ -2,7 +2,6 @@
 
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::time::Duration;
 
 use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{Dismiss, Expel, SetPeers};
@@ -89,7 +88,7 @@ async fn a_removed_node_that_holds_a_share_reaches_only_the_guardian() {
     let (mut guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
     enroll(base.path(), &guardians).await;
     let node = boot(base.path(), &guardians, false);
-    node.wait_for(Phase::Running, Duration::from_secs(20)).await;
+    node.wait_for(Phase::Running, orama_testing::wait::LIMIT).await;
     let limits = |node: &Node| {
         let mut limits = node.mesh.1.lock().unwrap().clone();
         limits.sort_by_key(|(ip, _)| *ip);
@@ -117,6 +116,6 @@ async fn a_removed_node_that_holds_a_share_reaches_only_the_guardian() {
     assert_eq!(limits(&node), expected, "a gateway's list brought them back");
 
     let rebooted = boot(base.path(), &guardians, false);
-    rebooted.wait_for(Phase::WaitingForPeers, Duration::from_secs(20)).await;
+    rebooted.wait_for(Phase::WaitingForPeers, orama_testing::wait::LIMIT).await;
     assert_eq!(limits(&rebooted), expected);
 }

@@ -10,7 +10,7 @@ use orama_actors::enroll::EnrollMode;
 use orama_actors::enroll::sealed_push::Seal;
 use orama_testing::wait::until;
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 async fn push(node: &Node, code: &str, body: impl Into<String>) -> (u16, String) {
     let url = format!("http://{}/v1/agent/enroll/complete", node.page);

@@ -84,7 +84,7 @@ impl Machine {
         let node = power_on_with(volume.clone(), Options::without_gateway(self.guardians.port));
         let (facts, record) = (node.registry.facts.clone(), Record::new(volume.clone(), None));
         start(&node.registry, record.clone(), volume.root());
-        node.wait_for(Phase::Running, Duration::from_secs(30)).await;
+        node.wait_for(Phase::Running, orama_testing::wait::LIMIT).await;
         orama_actors::roles::reread(&facts, &record).await.unwrap();
         let peer = Member { wg_ip: ip(self.peer), node_id: node_id(ip(self.peer)), is_node: true };
         facts.set_members(vec![peer], Default::default());

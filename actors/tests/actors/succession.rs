@@ -17,7 +17,7 @@ use crate::removed::{boot, enroll, holders, key, member};
 use crate::support::guardians::Guardians;
 use crate::support::{Options, power_on_with, until};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 /// The key byte of the founder's wallet, which is [`crate::removed::wallet`].
 const FOUNDER: u8 = 7;
 

@@ -11,7 +11,7 @@ use orama_actors::boot::machine::{Event, Exit, Phase, Verdict};
 use orama_actors::services::StopAll;
 use orama_testing::wait::{eventually, matching, until};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 #[actix::test]
 async fn unlocking_survives_a_panic_of_the_unlock_actor() {

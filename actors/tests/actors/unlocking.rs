@@ -13,10 +13,11 @@ use base64::engine::general_purpose::STANDARD;
 use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::facts::Scope;
 use orama_keyshare::{Envelope, Share, Threshold};
+use orama_testing::wait::assert_sooner_than;
 use orama_testing::wait::{eventually, matching, until};
 use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, Probe};
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 fn boot(base: &Path, guardians: &Guardians) -> Node {
     power_on(base, Options::without_gateway(guardians.port))
@@ -28,11 +29,10 @@ async fn one_guardian_down_and_one_silent_cost_nothing() {
     let base = enrolled(&guardians).await;
     guardians.stop(0).await;
     guardians.make_silent(1).await;
-    let start = Instant::now();
     let node = boot(base.path(), &guardians);
     node.wait_for(Phase::Running, SOON).await;
-    assert!(start.elapsed() < Duration::from_secs(4), "waited for the silent one: {:?}", start.elapsed());
     let unlock = node.status().await.unlock.unwrap();
+    assert!(unlock.guardians.iter().any(|guardian| guardian.answer == "asked"), "it waited: {unlock:?}");
     assert_eq!((unlock.good, unlock.needed, unlock.holders, unlock.attempts), (3, 3, 5, 1));
     let lines = node.console.lines();
     let order =
@@ -143,14 +143,15 @@ async fn a_holder_that_comes_up_is_asked_at_once() {
             .iter()
             .any(|seconds| node.reason.ends_with(&format!("next try in {seconds} s")))
     });
-    tokio::time::timeout(Duration::from_secs(40), long).await.expect("a long pause").unwrap();
+    tokio::time::timeout(SOON, long).await.expect("a long pause").unwrap();
     let came_back = Instant::now();
     guardians.restart(0);
     for peer in &mut node.mesh.0.lock().unwrap().as_mut().unwrap().peers {
         peer.last_handshake = Some(std::time::SystemTime::now());
     }
     node.wait_for(Phase::Running, SOON).await;
-    assert!(came_back.elapsed() < Duration::from_secs(8), "{:?}", came_back.elapsed());
+    // The pause lasts at least 13 s, and began just before.
+    assert_sooner_than(Duration::from_secs(12), came_back, "the unlock");
 }
 
 #[actix::test]
@@ -321,8 +322,9 @@ async fn guardians_that_hold_down_are_named_and_asked_again_when_that_ends() {
     let unlock = node.status().await.unlock.unwrap();
     assert!(unlock.guardians.iter().all(|guardian| guardian.answer == "held-down"), "{unlock:?}");
     node.wait_for(Phase::Running, SOON).await;
-    let took = start.elapsed();
-    assert!(took >= HOLD_DOWN && took < HOLD_DOWN + Duration::from_secs(6), "{took:?}");
+    assert!(start.elapsed() >= HOLD_DOWN, "{:?}", start.elapsed());
+    // The usual pauses of 1, 2, 4 and 8 s would end at about this time.
+    assert_sooner_than(HOLD_DOWN + Duration::from_secs(6), start, "the unlock");
 }
 
 #[actix::test]

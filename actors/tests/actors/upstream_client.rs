@@ -106,8 +106,8 @@ async fn the_rate_limit_at_any_request_is_not_a_lost_share() {
 #[actix::test]
 async fn a_configured_port_is_the_only_one_tried() {
     let guardian = Upstream::start(Version::Current).await;
-    let client = GuardianClient::for_node(&key(), crate::support::free_address(guardian.ip).port())
-        .with_port_fallback(true);
+    let client =
+        GuardianClient::for_node(&key(), orama_testing::net::reserved_port()).with_port_fallback(true);
     assert!(matches!(client.list(guardian.ip).await, Err(Failure::Unreachable(_))));
     assert_eq!(guardian.state().connections, 0);
 }

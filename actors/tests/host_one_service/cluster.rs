@@ -4,12 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use nix::mount::{MsFlags, mount};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -17,6 +19,7 @@ use orama_actors::secrets::credentials;
 use orama_actors::service::replicas::Record;
 use orama_config::grant::Credentials;
 use orama_policy::{JoinAs, OtherNode, Policy, Sets, Variables};
+use orama_testing::net::Loopback;
 use orama_volume::vault::{AGENT_DIRECTORY, Vault};
 
 use super::links::Links;
@@ -27,12 +30,19 @@ pub const TEMPORARY: &str = env!("CARGO_TARGET_TMPDIR");
 const PATIENCE: Duration = Duration::from_secs(90);
 const DATA: &str = "/opt/orama/.orama/data";
 
+thread_local! {
+    /// The networks of the test on this thread, by the numbers that it gave them.
+    static NETWORKS: RefCell<BTreeMap<u8, Loopback>> = RefCell::default();
+}
+
 pub struct Cluster {
     service: &'static str,
     program: PathBuf,
     folder: tempfile::TempDir,
-    /// The third number of the nodes' addresses. Tests use different ones, so that they do not collide.
-    network: u8,
+    /// No other test has these addresses, so tests can run side by side.
+    network: Loopback,
+    /// Replaces `network`, in a network namespace that no other test has.
+    fixed: Option<[u8; 3]>,
     /// The running processes, by the last number of their address.
     running: RefCell<BTreeMap<u8, Child>>,
     /// The nodes' separate network links, or `None` if all share loopback.
@@ -40,11 +50,15 @@ pub struct Cluster {
     members: RefCell<Vec<u8>>,
     /// Whether rqlited starts as if its agent had already reported the release as finalized.
     pub is_finalized: Cell<bool>,
+    /// Whether the service runs as its profile's user, instead of root.
+    is_unprivileged: bool,
 }
 
 impl Cluster {
-    /// Creates a cluster with its own `/etc/hosts`, which only this thread and its children see.
+    /// Creates a cluster with its own `/etc/hosts`, which only this thread and its children see. Clusters of
+    /// one test have the same addresses if they have the same `network`.
     pub fn new(service: &'static str, program: PathBuf, network: u8) -> Self {
+        let network = NETWORKS.with_borrow_mut(|all| *all.entry(network).or_insert_with(Loopback::reserve));
         // A profile cannot name a folder below /tmp, where the clone may be.
         let folder = tempfile::tempdir_in("/var/tmp").unwrap();
         fs::write(folder.path().join("hosts"), "").unwrap();
@@ -53,16 +67,23 @@ impl Cluster {
         mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing).unwrap();
         mount(Some(&folder.path().join("hosts")), "/etc/hosts", nothing, MsFlags::MS_BIND, nothing).unwrap();
         let (running, members) = (RefCell::default(), RefCell::default());
-        Self {
+        let cluster = Self {
             service,
             program,
             folder,
             network,
             running,
             members,
+            fixed: None,
             links: None,
             is_finalized: Cell::new(true),
+            is_unprivileged: false,
+        };
+        // An earlier run may have had the same addresses, and tests search the logs.
+        for node in 0..=u8::MAX {
+            let _absent = fs::remove_file(cluster.log(node));
         }
+        cluster
     }
 
     /// Gives each node its own network link. This changes the nodes' addresses, so call it before starting
@@ -72,10 +93,29 @@ impl Cluster {
         self
     }
 
+    /// Runs the service as its profile's user. Call it before starting any node.
+    pub fn unprivileged(mut self) -> Self {
+        // That user may be unable to enter the folder in which the program was built.
+        let (program, nothing) = (self.folder.path().join("program"), None::<&Path>);
+        fs::set_permissions(self.folder.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        File::create(&program).unwrap();
+        mount(Some(&self.program), &program, nothing, MsFlags::MS_BIND, nothing).unwrap();
+        (self.program, self.is_unprivileged) = (program, true);
+        self
+    }
+
+    /// Uses the addresses that stored data names, in a network namespace of this thread. Call it before starting
+    /// any node.
+    pub fn at(mut self, network: [u8; 3]) -> Self {
+        orama_testing::isolate_network();
+        self.fixed = Some(network);
+        self
+    }
+
     pub fn ip(&self, node: u8) -> Ipv4Addr {
         match &self.links {
             Some(links) => links.ip(node),
-            None => Ipv4Addr::new(127, 80, self.network, node),
+            None => self.fixed.map_or(self.network.address(node), |[a, b, c]| Ipv4Addr::new(a, b, c, node)),
         }
     }
 
@@ -126,6 +166,10 @@ impl Cluster {
         let (policy, variables) = (self.policy(node), self.variables(node, joins));
         let data = policy.data_dir().unwrap();
         fs::create_dir_all(data).unwrap();
+        let (uid, gid) = if self.is_unprivileged { (policy.uid, policy.gid) } else { (0, 0) };
+        if self.is_unprivileged {
+            chown(data, Some(uid), Some(gid)).unwrap();
+        }
         if self.service == "rqlite" && self.is_finalized.get() && !data.join("finalized").exists() {
             File::create(data.join("finalized")).unwrap();
         }
@@ -145,6 +189,8 @@ impl Cluster {
             };
             command
                 .args(arguments)
+                .uid(uid)
+                .gid(gid)
                 .env_clear()
                 .envs(policy.expand_env(&variables))
                 .envs(more.iter().copied());
@@ -158,14 +204,14 @@ impl Cluster {
             }
         }
         for (path, text) in policy.expand_files(&variables, &common) {
-            orama_sandbox::write_private(&path, (0, 0), text.as_bytes()).unwrap();
+            orama_sandbox::write_private(&path, (uid, gid), text.as_bytes()).unwrap();
         }
         let process = command(policy.expand_args(&variables)).spawn().unwrap();
         assert!(self.running.borrow_mut().insert(node, process).is_none(), "it runs already");
     }
 
     pub fn log(&self, node: u8) -> String {
-        format!("{TEMPORARY}/{}-{}.log", self.service, self.ip(node))
+        format!("{TEMPORARY}/{}-{}.log", self.service, self.network.address(node))
     }
 
     /// Waits until the node has logged this text twice more, so that a whole attempt lies between the two.
@@ -203,7 +249,7 @@ impl Cluster {
             if let Some(found) = look().await {
                 return found;
             }
-            assert!(begun.elapsed() < PATIENCE, "no sign of {what}; see {TEMPORARY}/{}-*.log", self.service);
+            assert!(begun.elapsed() < PATIENCE, "no sign of {what}; see {} and its neighbours", self.log(1));
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
@@ -214,6 +260,9 @@ impl Drop for Cluster {
         for process in self.running.get_mut().values_mut() {
             let _ended_already = process.kill();
             let _status = process.wait();
+        }
+        if self.is_unprivileged {
+            let _status = umount2(&self.program, MntFlags::MNT_DETACH);
         }
     }
 }

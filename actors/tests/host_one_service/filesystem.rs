@@ -6,7 +6,8 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use nix::mount::{MntFlags, umount2};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use nix::sched::{CloneFlags, unshare};
 use orama_volume::{Condition, condition, mount_checked, scrub_superblock};
 
 use super::cluster::TEMPORARY;
@@ -27,6 +28,10 @@ fn run(program: &str, arguments: &[&str], path: &Path) -> String {
 impl Volume {
     /// Creates an unmounted file system with the files `kept` and `folder/inner`.
     fn new() -> Self {
+        // Another test's new namespace would copy a mount of the machine's, and so keep the device busy.
+        unshare(CloneFlags::CLONE_NEWNS).expect("run as root: cargo xtask test host");
+        let nothing = None::<&Path>;
+        mount(nothing, "/", nothing, MsFlags::MS_REC | MsFlags::MS_PRIVATE, nothing).unwrap();
         let folder = tempfile::tempdir_in(TEMPORARY).unwrap();
         let (image, root) = (folder.path().join("image"), folder.path().join("root"));
         fs::create_dir_all(root.join("folder")).unwrap();

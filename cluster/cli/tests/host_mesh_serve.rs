@@ -4,7 +4,6 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -67,17 +66,12 @@ fn ready(folder: &Path, interface: &str) -> Process {
     server
 }
 
-fn wait(mut child: Child) -> (i32, String) {
-    for _ in 0..400 {
-        if let Some(status) = child.try_wait().unwrap() {
-            let mut text = String::new();
-            child.stderr.take().unwrap().read_to_string(&mut text).unwrap();
-            return (status.code().expect("it exits, it is not killed"), text);
-        }
-        std::thread::sleep(Duration::from_millis(25));
-    }
-    child.kill().unwrap();
-    panic!("orama mesh serve does not end");
+fn wait(child: Child) -> (i32, String) {
+    let (mut process, mut text) = (orama_testing::Process(child), String::new());
+    let status =
+        orama_testing::wait::blocking::until("the end of orama mesh serve", || process.0.try_wait().unwrap());
+    process.0.stderr.take().unwrap().read_to_string(&mut text).unwrap();
+    (status.code().expect("it exits, it is not killed"), text)
 }
 
 #[test]

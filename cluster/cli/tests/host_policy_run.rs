@@ -180,7 +180,7 @@ fn nothing_outlives_its_end_or_its_stop() {
     until("the delivery of the first signal", || !running.has_pending_signal());
     running.signal(libc::SIGINT);
     assert_eq!(running.finish().code, Some(128 + libc::SIGKILL));
-    assert!(begin.elapsed() < Duration::from_secs(10));
+    orama_testing::wait::assert_sooner_than(Duration::from_secs(60), begin, "the stop");
 
     let running = rig.start(Mode::Errno, &["mute"]);
     until("the service", || rig.service_runs());

@@ -13,7 +13,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
 
 use orama_mesh::PrivateKey;
 use orama_mesh::control::Client;
@@ -116,12 +115,12 @@ fn requests_go_through_the_commands_own_wireguard() {
     for mode in ["always", "auto"] {
         let (code, errors) = unlock(folder.path(), mode);
         assert!(code == 1 && errors.contains("told through the tunnel"), "{mode}: {code} {errors}");
-        assert_eq!(seen.recv_timeout(Duration::from_secs(5)).unwrap(), OPERATOR, "{mode}");
+        assert_eq!(seen.recv_timeout(orama_testing::wait::LIMIT).unwrap(), OPERATOR, "{mode}");
     }
     // The node is this very machine here, to which no network leads.
     let (code, errors) = unlock(folder.path(), "never");
     assert!(code == 1 && errors.contains("told through the tunnel"), "{errors}");
-    assert_ne!(seen.recv_timeout(Duration::from_secs(5)).unwrap(), OPERATOR);
+    assert_ne!(seen.recv_timeout(orama_testing::wait::LIMIT).unwrap(), OPERATOR);
 
     // Nobody behind the port: an error that says where, soon enough.
     drop(mesh);

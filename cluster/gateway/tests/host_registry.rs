@@ -22,6 +22,7 @@ use orama_protocol::Redacted;
 use orama_protocol::enroll::NodeMessage;
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::update::Release;
+use orama_testing::net::Loopback;
 use orama_testing::wait::blocking::until;
 
 mod harness;
@@ -43,8 +44,8 @@ static PROGRAM: LazyLock<PathBuf> = LazyLock::new(|| {
 
 /// Each run has addresses of its own.
 fn ip(number: u8) -> Ipv4Addr {
-    let id = std::process::id();
-    Ipv4Addr::new(127, 64 + (id % 128) as u8, (id / 128 % 256) as u8, number)
+    static NETWORK: LazyLock<Loopback> = LazyLock::new(Loopback::reserve);
+    NETWORK.address(number)
 }
 
 /// A gateway's store with these addresses.

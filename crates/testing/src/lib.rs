@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod command_line;
+pub mod net;
 pub mod releases;
 pub mod wait;
 
@@ -48,6 +49,16 @@ pub fn delay_packets(
             send(&packet);
         }
     });
+}
+
+/// The processor time that this thread spends on `work`. Unlike elapsed time, it does not count other programs' turns.
+#[cfg(target_os = "linux")]
+pub fn processor_time(work: impl FnOnce()) -> Duration {
+    let now =
+        || Duration::from(nix::time::ClockId::CLOCK_THREAD_CPUTIME_ID.now().expect("the thread's clock"));
+    let before = now();
+    work();
+    now() - before
 }
 
 /// Reports something that a test cannot check on this machine. libtest does not capture the line, and

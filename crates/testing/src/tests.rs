@@ -1,7 +1,34 @@
+use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use crate::command_line::{Commands, breaks, features};
+use crate::net::{Loopback, Port};
 use crate::wait::{self, blocking, matching};
+
+#[test]
+fn a_reserved_port_is_closed_until_a_server_is_told_its_number() {
+    let (port, network) = (Port::reserve(), Loopback::reserve());
+    for address in [(Ipv4Addr::LOCALHOST, port.number()), (network.address(7), port.number())] {
+        for _restart in 0..2 {
+            assert_eq!(TcpStream::connect(address).unwrap_err().kind(), ErrorKind::ConnectionRefused);
+            let _server = TcpListener::bind(address).unwrap();
+            TcpStream::connect(address).unwrap();
+        }
+    }
+}
+
+/// Of 200 freed ports, one would come back within about a hundred attempts.
+#[test]
+fn a_reserved_port_is_given_to_no_other_server() {
+    let held = Vec::from_iter((0..200).map(|_| Port::reserve()));
+    let numbers = Vec::from_iter(held.iter().map(Port::number));
+    for _ in 0..5000 {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        assert!(!numbers.contains(&server.local_addr().unwrap().port()));
+        assert!(!numbers.contains(&Port::reserve().number()));
+    }
+}
 
 #[tokio::test]
 async fn a_wait_returns_the_first_value_that_matches() {

@@ -4,8 +4,8 @@
 use std::fmt::Debug;
 use std::time::{Duration, Instant};
 
-/// Generous, because only a failing test reaches it.
-const LIMIT: Duration = Duration::from_secs(60);
+/// The limit for anything that a test expects to happen. It is generous, because only a failing test reaches it.
+pub const LIMIT: Duration = Duration::from_secs(60);
 
 pub trait Outcome {
     type Value;
@@ -54,6 +54,15 @@ pub async fn eventually<O: Outcome>(what: &str, mut condition: impl AsyncFnMut()
             Err(pause) => tokio::time::sleep(pause).await,
         }
     }
+}
+
+/// Fails if a timer of the code under test, which started after `began`, can have run out. It is the last resort for
+/// showing that something did not wait for that timer: prefer a count, an order of events, or a wait without end.
+/// Never pass a shorter time than the timer's, since that would be an aim for speed.
+#[track_caller]
+pub fn assert_sooner_than(timer: Duration, began: Instant, what: &str) {
+    let took = began.elapsed();
+    assert!(took < timer, "{what} took {took:?}, so it may have waited for a timer of {timer:?}");
 }
 
 /// For a test without a runtime.

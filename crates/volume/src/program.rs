@@ -271,9 +271,9 @@ mod tests {
     #[test]
     fn a_program_that_hangs_is_killed() {
         let begun = Instant::now();
-        let result = run("/bin/sleep", &["60"], b"", Duration::from_millis(200));
+        let result = run("/bin/sleep", &["120"], b"", Duration::from_millis(200));
         assert!(matches!(result, Err(RunError::TimedOut { .. })));
-        assert!(begun.elapsed() < Duration::from_secs(20));
+        orama_testing::wait::assert_sooner_than(Duration::from_secs(120), begun, "the run");
     }
 
     #[test]

@@ -186,7 +186,7 @@ fn committees_follow_a_growing_cluster() {
             Vec::from_iter(after.keys().filter(|node| rebooted[*node].holders != after[*node].holders))
         };
         while let [node, ..] = moved()[..] {
-            assert!(began.elapsed() < 2 * REST_LIMIT, "the key of {node} has other guardians than before");
+            assert!(began.elapsed() < REST_LIMIT * 2, "the key of {node} has other guardians than before");
         }
     }
     assert!(

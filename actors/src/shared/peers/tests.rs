@@ -6,7 +6,7 @@ use super::*;
 
 #[actix::test]
 async fn a_handler_without_a_row_is_closed_and_replies_are_bounded() {
-    let node = Ipv4Addr::new(127, 96, 2, 1);
+    let node = orama_testing::net::reserved_address();
     let profile = async |service: web::Path<String>| match service.as_str() {
         "fine" => HttpResponse::Ok().json("text"),
         "large" => HttpResponse::Ok().json("x".repeat(PROFILE.reply_limit_bytes)),
@@ -26,7 +26,8 @@ async fn a_handler_without_a_row_is_closed_and_replies_are_bounded() {
     assert!(matches!(ask("moved").await, Err(PeerError::Refused(302, text)) if !text.contains('\x1b')));
     assert!(matches!(request(node, STATEMENTS).send::<String>().await, Ok(None)));
 
-    let (client, origin) = (client(Duration::from_secs(10), None), format!("http://{node}:{RELEASE_PORT}"));
+    let (client, origin) =
+        (client(orama_testing::wait::LIMIT, None), format!("http://{node}:{RELEASE_PORT}"));
     for unlisted in [client.get(format!("{origin}/unlisted")), client.post(format!("{origin}/members"))] {
         assert_eq!(unlisted.send().await.unwrap().status(), 404);
     }

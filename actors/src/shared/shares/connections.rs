@@ -112,7 +112,7 @@ mod tests {
         let client = client(guardian, 3, Duration::from_secs(5)).await.unwrap();
         for path in 0..3 {
             let get = client.get(format!("http://{guardian}/{path}")).force_close().send();
-            let answer = tokio::time::timeout(Duration::from_secs(5), get).await.expect("no hang");
+            let answer = tokio::time::timeout(orama_testing::wait::LIMIT, get).await.expect("no hang");
             assert!(answer.unwrap().status().is_success());
         }
         let listener = server.await.unwrap();

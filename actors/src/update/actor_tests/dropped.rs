@@ -9,7 +9,7 @@ pub(super) const SMALLER: &str = "1.9.0";
 async fn a_release_that_lacks_a_service_is_held_until_an_operator_names_it() {
     let folder = tempfile::tempdir().unwrap();
     publish(folder.path(), SMALLER, &[2; 8192]);
-    let node = Node::start(addresses(20, 1)[0], vec![], &[1; 8192], Some(Server::start(folder.path()).url));
+    let node = Node::start(addresses(1)[0], vec![], &[1; 8192], Some(Server::start(folder.path()).url));
     for (service, state) in [("kept", "running"), ("added", "running"), ("invalid", "refused")] {
         let status = serde_json::json!({
             "state": state, "healthy": true, "restarts": 0, "reason": "", "seccomp": "enforce"

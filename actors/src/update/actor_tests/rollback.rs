@@ -29,7 +29,7 @@ fn is_untouched(node: &Node) -> bool {
 
 #[actix::test]
 async fn a_rollback_needs_a_statement_for_this_node_boot_and_release() {
-    let (folder, all) = (tempfile::tempdir().unwrap(), addresses(14, 3));
+    let (folder, all) = (tempfile::tempdir().unwrap(), addresses(3));
     let node = node(all[0], folder.path()).await;
     assert_eq!(node.link.ask(RollBack).await.unwrap(), Err(RollbackRefused::Unauthorized));
     for (sequence, from, named, boot) in
@@ -52,7 +52,7 @@ async fn a_rollback_needs_a_statement_for_this_node_boot_and_release() {
 
 #[actix::test]
 async fn a_refused_rollback_changes_nothing() {
-    let (folder, own) = (tempfile::tempdir().unwrap(), addresses(15, 1)[0]);
+    let (folder, own) = (tempfile::tempdir().unwrap(), addresses(1)[0]);
     let node = node(own, folder.path()).await;
     authorize(&node, 1, "1.0.0", own, "boot").await;
     let recovered = node.volume.path().join("agent/replica-rqlite.json");

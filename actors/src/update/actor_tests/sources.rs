@@ -28,7 +28,7 @@ async fn redirects_are_followed_up_to_a_limit() {
     let elsewhere = format!("http://{}", front.addrs()[0]);
     actix_rt::spawn(front.run());
     let urls = [elsewhere, format!("{server}/moved/5"), format!("{server}/moved/6")];
-    for ((url, address), follows) in urls.into_iter().zip(addresses(9, 3)).zip([true, true, false]) {
+    for ((url, address), follows) in urls.into_iter().zip(addresses(3)).zip([true, true, false]) {
         let status = checked(&Node::start(address, vec![], &[0; 8192], Some(url))).await;
         assert_eq!(status.state == UpdateState::Ready, follows, "{status:?}");
         assert!(follows || status.why.is_some_and(|why| why.contains("redirects more than 5 times")));
@@ -40,7 +40,7 @@ async fn a_peer_that_offers_the_running_release_hides_no_error_of_the_server() {
     let (folder, empty, running) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), [0; 8192]);
     publish(folder.path(), "1.0.0", &running);
     let [good, empty] = [&folder, &empty].map(|folder| Server::start(folder.path()).url);
-    let all = addresses(10, 3);
+    let all = addresses(3);
     let peer = Node::start(all[0], vec![], &running, Some(good.clone()));
     assert_eq!(checked(&peer).await.server.map(|server| server.error), Some(None));
     for (address, (url, told)) in
@@ -73,7 +73,7 @@ fn publish_foreign(folder: &Path, field: &str, value: &str) {
 
 #[actix::test]
 async fn a_release_of_another_channel_or_flavour_is_refused_and_hides_no_other() {
-    let all = addresses(11, 5);
+    let all = addresses(5);
     let _peer = Node::with_release(all[0]).await;
     for (own, (field, value)) in all[1..].chunks(2).zip([("channel", "beta"), ("flavour", "devnet")]) {
         let folder = tempfile::tempdir().unwrap();
@@ -98,7 +98,7 @@ async fn a_peer_serves_a_node_that_needs_another_delta() {
     publish(folder.path(), "0.9.0", &oldest);
     publish(folder.path(), "1.0.0", &old);
     publish(folder.path(), "1.1.0", &new);
-    let (url, all) = (Server::start(folder.path()).url, addresses(12, 5));
+    let (url, all) = (Server::start(folder.path()).url, addresses(5));
     // The first peer gets the release into its standby slot from a delta. The second was flashed with it.
     let peers =
         [(all[0], &old), (all[1], &new)].map(|(own, runs)| Node::start(own, vec![], runs, Some(url.clone())));
@@ -121,7 +121,7 @@ async fn a_peer_serves_a_node_that_needs_another_delta() {
 #[actix::test]
 async fn a_node_on_trial_learns_how_a_service_does_on_its_peers() {
     use orama_protocol::update::Serving;
-    let all = addresses(13, 5);
+    let all = addresses(5);
     let nodes = [("running", true), ("running", false), ("backoff", false)].into_iter().zip(&all).map(|((state, healthy), own)| {
         let node = Node::start(*own, vec![], &[0; 8192], None);
         let status = serde_json::json!({ "state": state, "healthy": healthy, "restarts": 0, "reason": "", "seccomp": "enforce" });
@@ -146,7 +146,7 @@ async fn a_node_on_trial_learns_how_a_service_does_on_its_peers() {
 async fn a_release_may_name_the_renewed_number_of_the_running_one_as_its_minimum() {
     let folder = tempfile::tempdir().unwrap();
     publish(folder.path(), "1.0.0", &[0; 8192]);
-    let node = Node::start(addresses(16, 1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
+    let node = Node::start(addresses(1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
     checked(&node).await;
     assert_eq!(UpdateRecord::load(node.volume.path()).unwrap().floor, 1);
 
@@ -163,7 +163,7 @@ async fn a_release_may_name_the_renewed_number_of_the_running_one_as_its_minimum
 async fn a_node_that_changes_its_channel_leaves_the_numbers_and_the_release_of_the_old_one() {
     let folder = tempfile::tempdir().unwrap();
     publish_foreign(folder.path(), "channel", "beta");
-    let node = Node::start(addresses(17, 1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
+    let node = Node::start(addresses(1)[0], vec![], &[0; 8192], Some(Server::start(folder.path()).url));
     UpdateRecord { floor: 1000, ..UpdateRecord::default() }.store(node.volume.path()).unwrap();
     let follow = |channel: &str| {
         let text = format!("[update]\nchannel = '{channel}'");

@@ -292,7 +292,7 @@ fn false_hint(guardians: &Guardians, index: usize) -> Asked {
 
 async fn locked(base: &Path, guardians: &Guardians) -> Node {
     let node = boot(base, guardians, true);
-    node.wait_for(Phase::WaitingForPeers, Duration::from_secs(20)).await;
+    node.wait_for(Phase::WaitingForPeers, orama_testing::wait::LIMIT).await;
     in_wireguard(&node, 11, |peer| peer.last_handshake = None);
     node
 }
@@ -315,7 +315,7 @@ async fn a_dismissed_node_that_holds_a_share_is_not_asked_for_addresses() {
     let (mut guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
     enroll(base.path(), &guardians).await;
     let node = boot(base.path(), &guardians, false);
-    node.wait_for(Phase::Running, Duration::from_secs(20)).await;
+    node.wait_for(Phase::Running, orama_testing::wait::LIMIT).await;
     for index in 0..guardians::COUNT.into() {
         guardians.stop(index).await;
     }

@@ -1,7 +1,6 @@
 //! Creates enrolled nodes by calling the unlock actor directly, without a gateway.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use orama_actors::boot::machine::Phase;
 use orama_actors::unlock::{Keeper, NodeSetup, Provision, ProvisionError};
@@ -67,7 +66,7 @@ pub async fn provision_as(
         volume.crash_at(point);
     }
     let node = power_on_with(Arc::new(volume), Options::without_gateway(guardians.port));
-    node.wait_for(Phase::Enrolling, Duration::from_secs(5)).await;
+    node.wait_for(Phase::Enrolling, orama_testing::wait::LIMIT).await;
     let (progress, mut steps) = mpsc::channel(1);
     actix_rt::spawn(async move { while steps.recv().await.is_some() {} });
     node.registry.unlock.ask(Provision { setup, progress }).await.unwrap()

@@ -3,7 +3,6 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use actix_web::dev::ServerHandle;
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
@@ -74,14 +73,14 @@ impl Gateway {
 
         let (offer, sockets) = mpsc::channel(4);
         let offer: Offered = Arc::new(Mutex::new(offer));
-        let address = super::free_address(std::net::Ipv4Addr::LOCALHOST);
         let server = HttpServer::new(move || {
             App::new()
                 .app_data(web::Data::new(offer.clone()))
                 .route(ENROLL_SOCKET_PATH, web::get().to(upgrade))
         });
         let server = server.workers(1).disable_signals().shutdown_timeout(1);
-        let server = server.bind_rustls_0_23(address, tls).unwrap().run();
+        let server = server.bind_rustls_0_23("127.0.0.1:0", tls).unwrap();
+        let (address, server) = (server.addrs()[0], server.run());
         let handle = server.handle();
         actix_rt::spawn(server);
         Self {
@@ -96,7 +95,7 @@ impl Gateway {
 
     /// Waits for the next connection from a node.
     pub async fn socket(&mut self) -> Socket {
-        let socket = tokio::time::timeout(Duration::from_secs(10), self.sockets.recv()).await;
+        let socket = tokio::time::timeout(orama_testing::wait::LIMIT, self.sockets.recv()).await;
         socket.expect("a node connects").unwrap()
     }
 
@@ -145,7 +144,7 @@ async fn upgrade(
 
 impl Socket {
     pub async fn heard(&mut self) -> NodeMessage {
-        let message = tokio::time::timeout(Duration::from_secs(20), self.said.recv()).await;
+        let message = tokio::time::timeout(orama_testing::wait::LIMIT, self.said.recv()).await;
         message.expect("the node says something").expect("the node keeps the socket")
     }
 
@@ -168,7 +167,7 @@ impl Socket {
     }
 
     pub async fn closed(&mut self) {
-        let end = tokio::time::timeout(Duration::from_secs(10), self.said.recv()).await;
+        let end = tokio::time::timeout(orama_testing::wait::LIMIT, self.said.recv()).await;
         assert!(end.expect("the node closes the socket").is_none());
     }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actix_web::dev::ServerHandle;
+use orama_testing::net::Port;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -17,6 +18,8 @@ pub const HOLD_DOWN: Duration = Duration::from_secs(8);
 
 pub struct Guardians {
     pub port: u16,
+    /// Keeps other tests off the port while a guardian is stopped.
+    _reserved: Port,
     folder: tempfile::TempDir,
     running: Vec<Option<ServerHandle>>,
     impostors: Vec<JoinHandle<()>>,
@@ -34,10 +37,16 @@ pub fn node_id(index: usize) -> String {
 
 impl Guardians {
     pub fn start() -> Self {
-        let port = super::free_address(ip(0)).port();
+        let reserved = Port::reserve();
         let folder = tempfile::tempdir().unwrap();
-        let mut guardians =
-            Self { port, folder, running: Vec::new(), impostors: Vec::new(), ahead: Arc::default() };
+        let mut guardians = Self {
+            port: reserved.number(),
+            _reserved: reserved,
+            folder,
+            running: Vec::new(),
+            impostors: Vec::new(),
+            ahead: Arc::default(),
+        };
         for index in 0..usize::from(COUNT) {
             let handle = guardians.run(index);
             guardians.running.push(Some(handle));

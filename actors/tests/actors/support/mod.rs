@@ -29,6 +29,7 @@ use orama_actors::unlock::{OwnerRejection, UnlockActor, UnlockSettings};
 use orama_actors::wg::WgActor;
 use orama_mesh::{InterfaceStatus, PeerConfig, PeerStatus, PublicKey, WgConfig};
 use orama_protocol::peers::Reach;
+use orama_testing::net::Port;
 pub use orama_testing::wait::until;
 use orama_volume::{DataVolume, DirectoryVolume};
 
@@ -181,6 +182,7 @@ pub struct Node {
     record: Record,
     is_upstream: bool,
     _logs: tempfile::TempDir,
+    _page_port: Port,
 }
 
 pub struct Options {
@@ -235,7 +237,8 @@ pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: 
     let switch: Arc<dyn Power> = power.clone();
     let mesh = Arc::new(Loopback::default());
     let logs = tempfile::tempdir().unwrap();
-    let page = free_address(Ipv4Addr::LOCALHOST);
+    let page_port = Port::reserve();
+    let page = SocketAddr::from((Ipv4Addr::LOCALHOST, page_port.number()));
     let escalate = |gave_up| panic!("{gave_up}");
     let restarts = &registry.restarts;
 
@@ -285,8 +288,19 @@ pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: 
         BootActor::new(of_node.clone(), volume.clone(), screen.clone(), switch.clone())
     });
     let sweep_pause = orama_keyshare::lifecycle::SWEEP_PAUSE;
-    let node =
-        Node { registry, console, power, mesh, page, held, sweep_pause, record, is_upstream, _logs: logs };
+    let node = Node {
+        registry,
+        console,
+        power,
+        mesh,
+        page,
+        held,
+        sweep_pause,
+        record,
+        is_upstream,
+        _logs: logs,
+        _page_port: page_port,
+    };
     if options.custody {
         node.start_custody(options.guardian_port);
     }
@@ -357,15 +371,12 @@ impl Node {
 
     /// Waits for a registration code on the console, and returns the latest.
     pub async fn code(&self) -> String {
-        let deadline = Instant::now() + Duration::from_secs(5);
-        loop {
+        until("a code on the console", || {
             let lines = self.console.lines();
-            if let Some(line) = lines.iter().rev().find_map(|line| line.strip_prefix("registration code ")) {
-                return line.split([' ', ',']).next().unwrap().to_owned();
-            }
-            assert!(Instant::now() < deadline, "no code on the console: {lines:?}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+            let line = lines.iter().rev().find_map(|line| line.strip_prefix("registration code "));
+            line.map(|line| line.split([' ', ',']).next().unwrap().to_owned()).ok_or(lines)
+        })
+        .await
     }
 }
 
@@ -373,7 +384,7 @@ impl Node {
 pub async fn past_rate_limit(
     attempt: impl AsyncFn() -> Result<(), OwnerRejection>,
 ) -> Result<(), OwnerRejection> {
-    let deadline = Instant::now() + Duration::from_secs(30);
+    let deadline = Instant::now() + orama_testing::wait::LIMIT;
     loop {
         match attempt().await {
             Err(OwnerRejection::TooSoon(_)) if Instant::now() < deadline => {}
@@ -381,9 +392,4 @@ pub async fn past_rate_limit(
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-}
-
-/// Returns an address whose port was free a moment ago.
-pub fn free_address(ip: Ipv4Addr) -> SocketAddr {
-    std::net::TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap()
 }

@@ -27,7 +27,7 @@ struct Heartbeats {
 
 impl Relay {
     pub async fn to(guardians: &Guardians) -> Self {
-        let port = super::free_address(guardians::ip(0)).port();
+        let port = orama_testing::net::reserved_port();
         let heartbeats = Arc::<Heartbeats>::default();
         for ip in (0..usize::from(guardians::COUNT)).map(guardians::ip) {
             let listener = TcpListener::bind((ip, port)).await.unwrap();

@@ -78,10 +78,9 @@ struct Request {
 }
 
 impl Upstream {
-    /// The ports are fixed, so each stand-in takes a random loopback address.
+    /// The ports are fixed, so each stand-in takes a loopback address of its own.
     pub async fn start(version: Version) -> Self {
-        let [b, c, d, _] = getrandom::u32().unwrap().to_be_bytes();
-        Self::start_at(Ipv4Addr::new(127, 128 + b % 127, c, d), version).await
+        Self::start_at(orama_testing::net::reserved_address(), version).await
     }
 
     pub async fn start_at(ip: Ipv4Addr, version: Version) -> Self {

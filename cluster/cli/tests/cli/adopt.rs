@@ -25,8 +25,7 @@ fn status(phase: &str) -> Answer {
 
 /// A node at an address of its own on loopback.
 fn node(last: u8, phase: &'static str, puts: Answer) -> (Ipv4Addr, Arc<Mutex<Vec<Request>>>) {
-    let [_, high, low, _] = std::process::id().to_be_bytes().map(|byte| byte.max(1));
-    let address = Ipv4Addr::new(127, low, high ^ low, last);
+    let address = orama_testing::net::Loopback::reserve().address(last);
     let listener = TcpListener::bind((address, 9998)).unwrap();
     let requests = Arc::new(Mutex::new(Vec::new()));
     let seen = Arc::clone(&requests);

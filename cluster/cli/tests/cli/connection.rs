@@ -1,6 +1,8 @@
 //! Finding the gateway, authenticating, TLS, and answers that no gateway should give.
 
-use crate::support::{API_KEY, Answer, FakeGateway, Orama, accept_with, closed_port, error, ok};
+use orama_testing::net::reserved_port;
+
+use crate::support::{API_KEY, Answer, FakeGateway, Orama, accept_with, error, ok};
 use crate::tls::{Authority, REPORT, SELF_HOSTED};
 
 const ASK: [&str; 2] = ["monitor", "report"];
@@ -140,7 +142,7 @@ fn an_answer_beyond_the_limit_is_refused() {
 
 #[test]
 fn nobody_there_is_exit_code_3_and_json_says_so() {
-    let url = format!("http://127.0.0.1:{}", closed_port());
+    let url = format!("http://127.0.0.1:{}", reserved_port());
     let ran = Orama::new()
         .run(&["--json", "monitor", "report", "--gateway", &url, "--api-key-file", "api.key"], "");
     assert_eq!(ran.code, 3, "{ran:?}");
@@ -190,7 +192,8 @@ fn a_node_that_is_dead_cut_off_or_a_stranger_is_passed_over() {
     orama.file("cluster.pem", &cluster.pem());
     let ((good, answered), (stranger, overheard)) =
         (cluster.gateway(SELF_HOSTED), Authority::new().gateway(SELF_HOSTED));
-    let urls = format!("https://127.0.0.1:{},https://{},{stranger},{good}", closed_port(), accept_with(drop));
+    let urls =
+        format!("https://127.0.0.1:{},https://{},{stranger},{good}", reserved_port(), accept_with(drop));
     let ran = orama.run(
         &["monitor", "report", "--api-key-file", "api.key", "--ca", "cluster.pem", "--gateway", &urls],
         "",

@@ -6,11 +6,10 @@ use std::time::{Duration, Instant};
 
 use orama_backup::frames::Frame;
 use orama_protocol::backup::{DUMP_FILE, RESTORE_BEGIN_PATH, RESTORE_SWITCH_PATH};
+use orama_testing::net::reserved_port;
 use orama_wallet::{SecretKey, archive};
 
-use crate::support::{
-    Answer, FakeGateway, Orama, Ran, Request, closed_port, error, fake_rw, ok, unavailable,
-};
+use crate::support::{Answer, FakeGateway, Orama, Ran, Request, error, fake_rw, ok, unavailable};
 
 const RENAME: &str = "cluster rename new";
 const START: &str = "node command start n";
@@ -57,7 +56,7 @@ fn a_command_or_stream_is_repeated_if_refused_but_not_if_its_response_is_lost() 
 #[test]
 fn a_wrong_address_is_not_waited_for() {
     let closes = FakeGateway::answering(CUT).url();
-    let refuses = format!("http://127.0.0.1:{}", closed_port());
+    let refuses = format!("http://127.0.0.1:{}", reserved_port());
     for (url, line) in [(&closes, RENAME), (&refuses, START), (&refuses, "node leave --yes node-10.0.0.4")] {
         let line = format!("--gateway {url} --api-key-file api.key {line}");
         let ran = Orama::new().run(&Vec::from_iter(line.split(' ')), "");

@@ -2,7 +2,9 @@
 
 use std::cell::Cell;
 
-use crate::support::{Answer, FakeGateway, Orama, Request, closed_port, error, ok, unavailable};
+use orama_testing::net::reserved_port;
+
+use crate::support::{Answer, FakeGateway, Orama, Request, error, ok, unavailable};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 const STATE: &str = "GET /v1/node/enroll/recovery";
@@ -192,7 +194,7 @@ fn what_the_node_must_not_answer() {
         assert_eq!(ran.code, code, "{expected}: {ran:?}");
         assert!(ran.err.contains(expected), "{expected}: {ran:?}");
     }
-    let ran = Orama::new().at(&gateway, &enroll(&closed_port().to_string(), &["--token", TOKEN]));
+    let ran = Orama::new().at(&gateway, &enroll(&reserved_port().to_string(), &["--token", TOKEN]));
     assert_eq!(ran.code, 3, "{ran:?}");
     assert!(ran.err.contains("is the node in enrollment mode"), "{ran:?}");
     assert!(requests(&gateway).is_empty(), "nothing was enrolled");

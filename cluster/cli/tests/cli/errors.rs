@@ -1,11 +1,10 @@
 //! Exit statuses and next steps, for refusals with a code and for those of earlier releases.
 
-use std::net::TcpListener;
-
 use orama_protocol::errors::ErrorCode;
+use orama_testing::net::reserved_port;
 use serde_json::Value;
 
-use crate::support::{FakeGateway, Orama, closed_port, coded, error};
+use crate::support::{FakeGateway, Orama, coded, error};
 
 const RESTART: [&str; 5] = ["node", "restart", "node-10.0.0.4", "--service", "web"];
 
@@ -37,10 +36,9 @@ fn an_unknown_service_gets_no_hint_about_node_ids() {
 
 #[test]
 fn a_refused_connection_is_not_blamed_on_a_firewall() {
-    let stopped = TcpListener::bind("127.77.255.1:0").unwrap().local_addr().unwrap();
     for (url, step) in [
-        (format!("https://{stopped}"), "start it with `orama dev up --detach`"),
-        (format!("https://127.0.0.1:{}", closed_port()), "nothing listens there"),
+        (format!("https://127.77.255.1:{}", reserved_port()), "start it with `orama dev up --detach`"),
+        (format!("https://127.0.0.1:{}", reserved_port()), "nothing listens there"),
     ] {
         let ran = Orama::new().run(&["status", "--gateway", &url, "--api-key-file", "api.key"], "");
         assert!(ran.code == 3 && ran.err.contains(step) && !ran.err.contains("firewall"), "{ran:?}");

@@ -3,7 +3,9 @@
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use crate::support::{Answer, Orama, Ran, accept_with, closed_port, ok};
+use orama_testing::net::reserved_port;
+
+use crate::support::{Answer, Orama, Ran, accept_with, ok};
 use crate::tls::{Authority, REPORT, SELF_HOSTED};
 
 const START: &str = "node command start n";
@@ -32,7 +34,8 @@ fn a_gateway_that_hangs_is_passed_over_before_the_connection_times_out() {
     let (url, _) = authority.gateway(SELF_HOSTED);
     let began = Instant::now();
     let ran = run(&authority, &[&format!("https://{}", hangs.local_addr().unwrap()), &url], "monitor report");
-    assert!(ran.code == 0 && began.elapsed() < Duration::from_secs(10), "{ran:?} {:?}", began.elapsed());
+    assert_eq!(ran.code, 0, "{ran:?}");
+    orama_testing::wait::assert_sooner_than(Duration::from_secs(10), began, "the command");
 }
 
 /// Leaves the first connection unanswered, and forwards the others to the gateway.
@@ -69,7 +72,7 @@ fn gateways_that_are_all_slow_are_tried_again_and_one_gets_the_command_once() {
 #[test]
 fn an_untrusted_certificate_is_reported_before_a_gateway_that_does_not_answer() {
     let (stranger, _) = authority().gateway(SELF_HOSTED);
-    let dead = format!("https://127.0.0.1:{}", closed_port());
+    let dead = format!("https://127.0.0.1:{}", reserved_port());
     for urls in [[&*dead, &*stranger], [&*stranger, &*dead]] {
         let ran = run(&authority(), &urls, "monitor report");
         let says = format!("the TLS certificate of {stranger}/v1/fleet/report is not trusted");

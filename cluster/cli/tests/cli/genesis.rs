@@ -3,9 +3,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use orama_wallet::keystore::Cost;
 use orama_wallet::statement::{Unlock, UnlockKind};
@@ -30,15 +28,13 @@ struct FakeNode {
 impl FakeNode {
     /// On an address of its own: the agent's port is always the same.
     fn start(answer: impl Fn(&Request) -> Option<Answer> + Send + 'static) -> Self {
-        static NEXT: AtomicU8 = AtomicU8::new(1);
-        let [_, high, low, _] = std::process::id().to_be_bytes().map(|byte| byte.max(1));
-        let address = Ipv4Addr::new(127, high ^ low, low, NEXT.fetch_add(1, Ordering::Relaxed));
+        let address = orama_testing::net::reserved_address();
         let listener = TcpListener::bind((address, 9998)).unwrap();
         let requests = Arc::new(Mutex::new(Vec::new()));
         let (seen, node_id) = (Arc::clone(&requests), format!("node-{address}"));
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+                stream.set_read_timeout(Some(orama_testing::wait::LIMIT)).unwrap();
                 let answer = |request: &Request, before| {
                     answer(request).unwrap_or_else(|| waiting(request, before, &node_id))
                 };

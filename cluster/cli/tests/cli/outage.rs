@@ -9,12 +9,13 @@ use std::sync::{Arc, Mutex};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_policy::Common;
 use orama_protocol::AGENT_PORT;
+use orama_testing::net::reserved_port;
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, seal_key};
 use serde_json::{Value, json};
 
 use crate::recovery::{VOLUME, node_address, owner};
-use crate::support::{Answer, Orama, Ran, Request, closed_port, error, ok, serve};
+use crate::support::{Answer, Orama, Ran, Request, error, ok, serve};
 
 const LOCKED: &str = "waiting-for-owner";
 
@@ -117,8 +118,10 @@ fn operator() -> Orama {
     let orama = Orama::new();
     orama.file(".config/orama/ca.crt", &Common::new("secret", Vec::new()).tls_certificate("gateway"));
     orama.file(".config/orama/api.key", "key");
-    let settings =
-        format!("gateway = 'https://127.0.0.1:{}'\nca = 'ca.crt'\napi_key_file = 'api.key'\n", closed_port());
+    let settings = format!(
+        "gateway = 'https://127.0.0.1:{}'\nca = 'ca.crt'\napi_key_file = 'api.key'\n",
+        reserved_port()
+    );
     orama.file(".config/orama/environment.toml", &settings);
     orama.file("owner.json", &Keystore::write(&owner(), b"pass", Cost::Cheap).unwrap());
     orama

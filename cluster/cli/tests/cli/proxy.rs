@@ -4,7 +4,9 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use crate::support::{FakeGateway, Orama, Ran, accept_with, closed_port, ok};
+use orama_testing::net::reserved_port;
+
+use crate::support::{FakeGateway, Orama, Ran, accept_with, ok};
 use crate::tls::{Authority, REPORT, SELF_HOSTED};
 
 /// Connects to the requested port on loopback, whatever the host. The password `wrong` is refused.
@@ -156,7 +158,7 @@ fn failover_and_the_pin_work_through_a_proxy() {
     let (cluster, proxy) = (Authority::named(vec![SELF_HOSTED.into()]), FakeProxy::start());
     let ((good, _), (stranger, overheard)) =
         (cluster.gateway(SELF_HOSTED), Authority::new().gateway(SELF_HOSTED));
-    let urls = format!("127.0.0.1:{},{stranger},{good}", closed_port());
+    let urls = format!("127.0.0.1:{},{stranger},{good}", reserved_port());
     let ran = report(&cluster, &urls, &[("https_proxy", proxy.address.to_string())]);
     assert_eq!((ran.code, proxy.seen().len(), overheard.lock().unwrap().len()), (0, 3, 0), "{ran:?}");
 }
@@ -165,7 +167,7 @@ fn failover_and_the_pin_work_through_a_proxy() {
 fn a_failing_proxy_is_named_and_never_bypassed() {
     let cluster = Authority::named(vec![SELF_HOSTED.into()]);
     let ((url, requests), proxy, dead) =
-        (cluster.gateway(SELF_HOSTED), FakeProxy::start().address, closed_port());
+        (cluster.gateway(SELF_HOSTED), FakeProxy::start().address, reserved_port());
     for (value, code, expected) in [
         (
             format!("127.0.0.1:{dead}"),
@@ -213,7 +215,8 @@ fn enrollment_reaches_the_node_through_the_proxy() {
         assert_eq!((ran.code, proxy.seen()), (0, vec![expected]), "{ran:?}");
     }
     assert!(gateway.requests()[1].body.contains(r#""node_ip":"127.0.0.1""#));
-    for value in [format!("127.0.0.1:{}", closed_port()), format!("me:wrong@{}", FakeProxy::start().address)]
+    for value in
+        [format!("127.0.0.1:{}", reserved_port()), format!("me:wrong@{}", FakeProxy::start().address)]
     {
         let ran = enroll("http_proxy", value);
         assert!(

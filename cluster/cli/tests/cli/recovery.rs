@@ -2,12 +2,13 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
+use std::sync::LazyLock;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::Redacted;
 use orama_protocol::recovery::{RECOVERY_ANSWER_INFO, RecoveryAnswer};
+use orama_testing::net::Loopback;
 use orama_wallet::keystore::Cost;
 use orama_wallet::statement::{Admission, Recovery, Unlock, UnlockKind};
 use orama_wallet::{Keystore, SecretKey, Signature, seal_between, seal_key};
@@ -25,10 +26,10 @@ pub fn owner() -> SecretKey {
     SecretKey::from_bytes(&[0x11; 32]).unwrap()
 }
 
-/// An address that no other test of this process uses: the agent's port is always the same.
+/// An address in this process's own network, since the agent's port is always the same. Each test takes another `last`.
 pub fn node_address(last: u8) -> Ipv4Addr {
-    let [_, high, low, _] = std::process::id().to_be_bytes().map(|byte| byte.max(1));
-    Ipv4Addr::new(127, high ^ low, 200, last)
+    static NETWORK: LazyLock<Loopback> = LazyLock::new(Loopback::reserve);
+    NETWORK.address(last)
 }
 
 /// The page of a node in enrollment mode.
@@ -155,7 +156,7 @@ pub fn agent(address: Ipv4Addr, volume: &'static str) -> Arc<Mutex<Vec<Request>>
     let seen = Arc::clone(&requests);
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+            stream.set_read_timeout(Some(orama_testing::wait::LIMIT)).unwrap();
             let answer = |request: &Request, before| {
                 assert_eq!(request.authorization, format!("Bearer {TOKEN}"));
                 let challenge = format!("{before:064x}");

@@ -1,9 +1,10 @@
 //! `orama node replace`: what it checks before it removes anything. The scenario `replace` has real nodes.
 
 use orama_protocol::claim::UNCLAIMED_STATUS;
+use orama_testing::net::reserved_port;
 use serde_json::json;
 
-use crate::support::{FakeGateway, Orama, closed_port, error, ok};
+use crate::support::{FakeGateway, Orama, error, ok};
 
 #[test]
 fn nothing_is_removed_without_a_dead_node_a_waiting_machine_and_a_confirmation() {
@@ -31,7 +32,7 @@ fn nothing_is_removed_without_a_dead_node_a_waiting_machine_and_a_confirmation()
     for (node, port, more, code, why) in [
         ("10.0.0.2", open, &["--yes"][..], 1, "is running"),
         ("10.0.0.9", open, &["--yes"], 5, "no such node"),
-        ("10.0.0.3", closed_port(), &["--yes"], 3, "no machine waits"),
+        ("10.0.0.3", reserved_port(), &["--yes"], 3, "no machine waits"),
         ("10.0.0.3", unowned.address.port(), &["--yes"], 2, "its console code is needed"),
         ("10.0.0.3", open, &[], 2, "not confirmed"),
     ] {

@@ -7,7 +7,6 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, LazyLock, Mutex};
-use std::time::Duration;
 
 use orama_protocol::errors::{ErrorCode, ErrorResponse};
 
@@ -65,7 +64,7 @@ impl FakeGateway {
         let seen = Arc::clone(&requests);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+                stream.set_read_timeout(Some(orama_testing::wait::LIMIT)).unwrap();
                 serve(stream, &answer, &seen);
             }
         });
@@ -230,11 +229,6 @@ pub fn fake_rw() -> &'static str {
         LazyLock::new(|| Path::new(env!("CARGO_BIN_EXE_orama")).with_file_name("examples/fake-rw"));
     assert!(PATH.is_file(), "run `cargo build --example fake-rw` first, or plain `cargo test`");
     PATH.to_str().unwrap()
-}
-
-/// A port on which nobody listens.
-pub fn closed_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// For tests that speak TLS: accepts connections and hands them over.

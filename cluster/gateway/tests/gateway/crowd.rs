@@ -3,6 +3,8 @@
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use orama_testing::wait::until;
+
 use crate::harness::member::Member;
 use crate::harness::node::AGENT_TOKEN;
 use crate::harness::{FakeNode, Gateway, eventually};
@@ -22,18 +24,20 @@ async fn each_of_250_members_hears_of_a_new_one_within_seconds() {
         members.push(Member::start(gateway.overlay(last), gateway.config.agent.port).await);
     }
     gateway.run().await;
-    let all_know = async |count: usize| {
-        let knows = |member: &Member| member.last_list().is_some_and(|list| list.peers.len() >= count);
-        members.iter().all(knows).then_some(())
+    // Each member has its own time limit, since all lists together take many seconds of a processor.
+    let all_know = async |what: &str, count: usize| {
+        for member in &members {
+            until(what, || member.last_list().is_some_and(|list| list.peers.len() >= count)).await;
+        }
     };
     // The others, the guardians and the gateway's host.
     let others = members.len() - 1 + GUARDIANS.len() + 1;
-    eventually("everybody has a list", || all_know(others)).await;
+    all_know("a member's first list", others).await;
 
     let mut node = FakeNode::waiting(&gateway, "ABCD2345", 1).await;
     gateway.enroll_node(&mut node, "ABCD2345", "203.0.113.7").await;
     let since = Instant::now();
-    eventually("everybody knows the new one", || all_know(others + 1)).await;
+    all_know("a list with the new member", others + 1).await;
     let reached = since.elapsed();
     println!("{} members know a new one after {:.1} s", members.len(), reached.as_secs_f64());
 

@@ -41,7 +41,7 @@ fn every_route_that_changes_state_has_a_case() {
 
 #[actix_web::test]
 async fn a_read_looks_for_an_outage_and_checks_its_credential_in_one_request() {
-    let mut site = cluster::site(237);
+    let mut site = cluster::site();
     let cluster = Cluster::start(&mut site, &[]).await;
     let status =
         async |key: &str| cluster.send("GET", "/v1/fleet/report", key, &Value::Null).await.unwrap().status;
@@ -98,7 +98,7 @@ fn difference(expected: &[String], found: &[String]) -> Option<String> {
 
 async fn sweep(name: &str, operation: impl AsyncFn(&mut Cluster) -> Value) {
     let number = cases::ALL.iter().position(|(other, _)| *other == name).unwrap();
-    let (mut site, paths) = (cluster::site(number as u8), cases::ALL[number].1);
+    let (mut site, paths) = (cluster::site(), cases::ALL[number].1);
     let mut cluster = Cluster::start(&mut site, paths).await;
     let response = masked(&operation(&mut cluster).await.to_string());
     cluster.wait_for_row("SELECT count(*) FROM audit HAVING count(*) = 2 * total(answers > 0)").await;
@@ -134,7 +134,7 @@ async fn outage(cluster: &Cluster<'_>) {
 
 #[actix_web::test]
 async fn requests_outlast_an_outage_of_fifty_seconds_while_status_is_served() {
-    let mut site = cluster::site(254);
+    let mut site = cluster::site();
     let (cluster, body) = (before_an_outage(&mut site).await, json!({ "expiry_seconds": 60 }));
     let ends = tokio::time::Instant::now() + Duration::from_secs(50);
     let later = async {
@@ -163,7 +163,7 @@ async fn requests_outlast_an_outage_of_fifty_seconds_while_status_is_served() {
 
 #[actix_web::test]
 async fn after_a_longer_outage_every_route_asks_for_a_retry() {
-    let mut site = cluster::site(255);
+    let mut site = cluster::site();
     let (cluster, began) = (before_an_outage(&mut site).await, Instant::now());
     let ask = async |route: &Route| {
         if route.path != "/v1/node/invite" {

@@ -17,6 +17,14 @@ fn is_error(body: &Value) -> bool {
         && body["type"] == "about:blank"
 }
 
+/// A gateway that gives a node 3 s to respond.
+async fn impatient() -> Gateway {
+    let mut gateway = Gateway::configure(crate::harness::Setting::default());
+    gateway.config.agent.timeout = std::time::Duration::from_secs(3);
+    gateway.run().await;
+    gateway
+}
+
 #[actix_web::test]
 async fn no_route_answers_without_its_credential() {
     let gateway = Gateway::start().await;
@@ -303,7 +311,7 @@ async fn an_agent_cannot_lead_the_gateway_astray() {
 
 #[actix_web::test]
 async fn unknown_unreachable_and_silent_nodes() {
-    let gateway = Gateway::start().await;
+    let gateway = impatient().await;
     for (query, expected) in [
         ("node_id=node-10.9.9.9".to_owned(), 404),
         (format!("wg_ip={}", gateway.overlay(9)), 404),
@@ -380,7 +388,7 @@ async fn the_report_shows_everybody() {
 
 #[actix_web::test]
 async fn silent_nodes_hold_the_report_up_once() {
-    let gateway = Gateway::start().await;
+    let gateway = impatient().await;
     // Asked last of all.
     let up = gateway.add_node(141, AGENT_TOKEN);
     let agent = FakeAgent::start(gateway.overlay(141), gateway.config.agent.port).await;
@@ -395,7 +403,7 @@ async fn silent_nodes_hold_the_report_up_once() {
     let begun = std::time::Instant::now();
     let report = gateway.report().await;
     // One node has 3 s here. A hundred and more, 32 at a time, would take 12.
-    assert!(begun.elapsed().as_secs() < 9, "{:?}", begun.elapsed());
+    orama_testing::wait::assert_sooner_than(std::time::Duration::from_secs(12), begun, "the report");
     let reachable: Vec<_> =
         report.nodes.iter().filter(|node| node.reachable).map(|node| &node.node_id).collect();
     assert_eq!((reachable, report.nodes.len()), (vec![&up], 4 + silent.len()));

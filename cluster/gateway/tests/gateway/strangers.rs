@@ -70,7 +70,7 @@ async fn a_body_that_does_not_come_is_not_waited_for() {
     let unfinished = format!("{ENROLL} 1000\r\n\r\n{{");
     let mut stream = Stranger::of(&gateway).call(Ipv4Addr::LOCALHOST, unfinished.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
-    let end = timeout(Duration::from_secs(20), stream.read_to_end(&mut answer)).await;
+    let end = timeout(orama_testing::wait::LIMIT, stream.read_to_end(&mut answer)).await;
     end.expect("the connection is held").ok();
     assert!(answer.starts_with(b"HTTP/1.1 408"), "{}", String::from_utf8_lossy(&answer));
 }

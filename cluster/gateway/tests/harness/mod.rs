@@ -11,10 +11,9 @@ pub mod node;
 pub mod stranger;
 
 use std::error::Error;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
 
 use actix_tls::connect::{Resolve, Resolver};
 use actix_web::http::StatusCode;
@@ -26,6 +25,7 @@ use orama_gateway::registry::{Node, Registry, Role};
 use orama_gateway::{Config, Running};
 use orama_protocol::enroll::EnrollResponse;
 use orama_protocol::gateway::{FleetReport, InviteResponse, NodeReport};
+use orama_testing::net::Port;
 pub use orama_testing::wait::eventually;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -33,8 +33,6 @@ use serde_json::{Value, json};
 
 pub use mesh::FakeMesh;
 pub use node::FakeNode;
-
-static NEXT_NETWORK: AtomicU8 = AtomicU8::new(0);
 
 pub struct Gateway {
     pub folder: tempfile::TempDir,
@@ -49,6 +47,8 @@ pub struct Gateway {
     pub mesh: FakeMesh,
     /// First three octets of the mesh.
     octets: [u8; 3],
+    /// Reserves the agents' port, and with it the mesh's addresses.
+    _agent_port: Port,
 }
 
 /// What differs between tests.
@@ -88,16 +88,15 @@ impl Gateway {
     pub fn configure(setting: Setting) -> Self {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let folder = tempfile::tempdir().unwrap();
-        // Test programs may run beside each other, so the process takes part in the choice.
-        let own = [127, 64 + (std::process::id() % 128) as u8, NEXT_NETWORK.fetch_add(1, Ordering::Relaxed)];
-        let octets = setting.overlay.unwrap_or(own);
+        let agent_port = Port::reserve();
+        let octets = setting.overlay.unwrap_or(agent_port.network());
         let mesh = FakeMesh::new(folder.path());
         match setting.own_mesh {
             Some(listen) => listen(&folder.path().join("mesh.sock")),
             None if setting.mesh => mesh.listen(),
             None => {}
         }
-        let text = configuration(folder.path(), octets, &setting);
+        let text = configuration(folder.path(), octets, agent_port.number(), &setting);
         // For the commands that run beside the gateway.
         std::fs::write(folder.path().join("gateway.toml"), &text).unwrap();
         let config = Config::parse("test.toml", &text).unwrap();
@@ -111,6 +110,7 @@ impl Gateway {
             admin_key: String::new(),
             mesh,
             octets,
+            _agent_port: agent_port,
         };
         for number in 0..setting.guardians {
             gateway.add_guardian(11 + number);
@@ -247,7 +247,7 @@ impl Gateway {
     }
 }
 
-fn configuration(folder: &Path, octets: [u8; 3], setting: &Setting) -> String {
+fn configuration(folder: &Path, octets: [u8; 3], agent_port: u16, setting: &Setting) -> String {
     let network = octets.map(|octet| octet.to_string()).join(".");
     let control: PathBuf = folder.join("mesh.sock");
     let section = format!("[mesh]\ncontrol = \"{}\"\nendpoint = \"10.0.2.2:51821\"\n", control.display());
@@ -255,16 +255,11 @@ fn configuration(folder: &Path, octets: [u8; 3], setting: &Setting) -> String {
         "[public]\nlisten = \"127.0.0.1:0\"\n[local]\nlisten = \"127.0.0.1:0\"\n\
          [store]\npath = \"{}/data/gateway.db\"\n{}\
          [overlay]\nnetwork = \"{network}.0/24\"\naddress = \"{network}.1\"\n\
-         [agent]\nport = {}\ntimeout_seconds = 3\n[updates]\nwave_pause_minutes = 0\n{}",
+         [agent]\nport = {agent_port}\n[updates]\nwave_pause_minutes = 0\n{}",
         folder.display(),
         if setting.rqlite.is_empty() { String::new() } else { format!("rqlite = {:?}\n", setting.rqlite) },
-        free_port(),
         if setting.mesh { section } else { String::new() },
     )
-}
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 /// Resolves every name to 127.0.0.1.

@@ -1,6 +1,6 @@
 //! MinIO on loopback, with one bucket. Unlike rclone, it has versioning, Object Lock and lifecycle rules.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -23,8 +23,8 @@ impl Minio {
         let installed = |packages| Path::new(&packages).join("minio-server/bin/minio");
         let program = std::env::var_os("ORAMA_TEST_PACKAGES").map_or(PathBuf::from("minio"), installed);
         let folder = tempfile::tempdir().unwrap();
-        // MinIO does not report a port that it chose. No other test takes ports on this address.
-        let address = TcpListener::bind("127.0.0.93:0").unwrap().local_addr().unwrap();
+        // MinIO does not report a port that it chose.
+        let address = SocketAddr::from(([127, 0, 0, 1], orama_testing::net::reserved_port()));
         let mut command = Command::new(program);
         command
             .env_clear()

@@ -4,7 +4,6 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use orama_protocol::mesh_control::LINE_LIMIT_BYTES;
 
@@ -96,7 +95,7 @@ impl Running {
     /// Sends raw bytes and reads whatever comes until the server closes.
     fn raw(&self, bytes: &[u8]) -> String {
         let mut stream = UnixStream::connect(&self.path).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        stream.set_read_timeout(Some(orama_testing::wait::LIMIT)).unwrap();
         stream.write_all(bytes).unwrap();
         stream.shutdown(std::net::Shutdown::Write).unwrap();
         let mut answer = String::new();
@@ -226,11 +225,7 @@ fn silent_connections_do_not_keep_others_out_for_ever() {
     let silent: Vec<UnixStream> = (0..8).map(|_| UnixStream::connect(&running.path).unwrap()).collect();
     assert!(running.raw(b"").contains("too many connections"));
     drop(silent);
-    let mut tries = 0..50;
-    while tries.next().is_some() && running.client().show().is_err() {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    assert!(tries.next().is_some(), "seats are free again");
+    orama_testing::wait::blocking::until("a free seat", || running.client().show());
 }
 
 #[test]

@@ -307,10 +307,9 @@ fn odd_files_are_refused_without_trouble() {
     }
     let twice = errors(&GOOD.replace("[filesystem]", "name = \"again\"\n[filesystem]"));
     assert_eq!(twice.len(), 1, "{twice:?}");
-    let begun = std::time::Instant::now();
     let unknown: String = (0..90_000).map(|number| format!("x{number} = 1\n")).collect();
-    assert_eq!(errors(&unknown).len(), 100);
-    assert!(begun.elapsed().as_secs() < 10, "{:?}", begun.elapsed());
+    let spent = orama_testing::processor_time(|| assert_eq!(errors(&unknown).len(), 100));
+    assert!(spent.as_secs() < 10, "{spent:?}");
     let many = format!("after = {:?}\n{GOOD}", vec!["a"; 300]);
     assert!(errors(&many)[0].contains("more than 256 entries in `after`"));
 }

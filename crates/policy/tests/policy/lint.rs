@@ -291,9 +291,8 @@ fn hard_rules_are_compared_in_bounded_time() {
             rule(&format!("syscalls = [\"fsync\"]\narguments = [{arguments}]"))
         })
         .collect();
-    let begun = std::time::Instant::now();
-    found(&format!("{GOOD}{hard}"));
-    assert!(begun.elapsed().as_secs() < 20, "{:?}", begun.elapsed());
+    let spent = orama_testing::processor_time(|| drop(found(&format!("{GOOD}{hard}"))));
+    assert!(spent.as_secs() < 20, "{spent:?}");
     let many = rule("syscalls = [\"fsync\"]").repeat(513);
     assert_eq!(found(&format!("{GOOD}{many}")), ["1549:1 invalid"]);
 }

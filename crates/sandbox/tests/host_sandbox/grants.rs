@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,7 @@ fn debians_node_exporter_reports_the_machine() {
     fs::copy(packages.join("usr/bin/prometheus-node-exporter"), rig.folder.join("probe"))
         .expect("prometheus-node-exporter is missing: run `cargo xtask setup`");
     rig.filesystem = "host_sys = true\nhost_proc = true".to_owned();
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a free port");
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], orama_testing::net::reserved_port()));
     let mut arguments = vec![format!("--web.listen-address={address}")];
     let collectors = ["disable-defaults", "cpu", "meminfo", "netclass"];
     arguments.extend(collectors.map(|name| format!("--collector.{name}")));

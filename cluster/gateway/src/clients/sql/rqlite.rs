@@ -24,9 +24,9 @@ use zeroize::Zeroizing;
 
 use super::{Row, Sql, SqlError, Statement, Value};
 
-/// Longest time for a call. The nodes elect another leader in 1 s to 4 s.
+/// Longest time for a call. The nodes elect another leader in 3 s to 5 s.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// After a leader has brought something through the log, no other can be elected for this long: nodes wait 1 s for a silent one.
+/// After a leader has brought something through the log, no other can be elected for this long: nodes wait at least 1 s for a silent one.
 const LEASE: Duration = Duration::from_millis(900);
 /// Opening a connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
@@ -522,8 +522,7 @@ mod tests {
         // It takes the connection and does not answer: who knows what it did.
         let silent = ask(&format!("http://127.0.0.1:{port}/"));
         assert!(matches!(silent, Trouble::Unclear(_)), "{silent:?}");
-        drop(there);
-        let closed = ask(&format!("http://127.0.0.1:{port}/"));
+        let closed = ask(&format!("http://127.0.0.1:{}/", orama_testing::net::reserved_port()));
         assert!(matches!(closed, Trouble::NotDone(_)), "{closed:?}");
     }
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use actix_web::rt::spawn;
+use orama_testing::net::Port;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
@@ -19,16 +20,15 @@ const CALLER: Ipv4Addr = Ipv4Addr::new(127, 63, 255, 7);
 const VISITOR: u8 = 88;
 
 struct Mesh {
-    number: u8,
-    port: u16,
+    /// Reserves the port and the addresses of the nodes.
+    reserved: Port,
     folder: tempfile::TempDir,
 }
 
 impl Mesh {
-    async fn start(number: u8, control_plane: &[u8]) -> Self {
-        let mut mesh = Self { number, port: 0, folder: tempfile::tempdir().unwrap() };
+    async fn start(control_plane: &[u8]) -> Self {
+        let mesh = Self { reserved: Port::reserve(), folder: tempfile::tempdir().unwrap() };
         let listener = mesh.listen(WORKER).await;
-        mesh.port = listener.local_addr().unwrap().port();
         mesh.name(control_plane);
         let divert = |caller: TcpStream| {
             futures_util::FutureExt::boxed_local(async move {
@@ -45,7 +45,8 @@ impl Mesh {
     }
 
     fn at(&self, last: u8) -> SocketAddrV4 {
-        SocketAddrV4::new(Ipv4Addr::new(127, 63, self.number, last), self.port)
+        let [first, second, third] = self.reserved.network();
+        SocketAddrV4::new(Ipv4Addr::new(first, second, third, last), self.reserved.number())
     }
 
     async fn listen(&self, last: u8) -> TcpListener {
@@ -61,7 +62,8 @@ impl Mesh {
 
     /// Answers `hello?` with its number and where the connection comes from.
     async fn leader(&self, last: u8) -> JoinHandle<()> {
-        let (listener, address, port) = (self.listen(last).await, *self.at(last).ip(), self.port);
+        let (listener, address, port) =
+            (self.listen(last).await, *self.at(last).ip(), self.reserved.number());
         let overlay = Overlay { network: format!("{}/24", self.at(0).ip()).parse().unwrap(), address };
         spawn(async move {
             loop {
@@ -100,7 +102,7 @@ async fn greet(mut stream: TcpStream) -> String {
 
 #[actix_web::test]
 async fn it_finds_a_live_control_plane_node_and_follows_failures_and_demotions() {
-    let mesh = Mesh::start(1, &[1, 2, 3, WORKER]).await;
+    let mesh = Mesh::start(&[1, 2, 3, WORKER]).await;
     // 1 is frozen, 2 is off, and 8 is no control-plane node.
     let (_frozen, third, _worker) = (mesh.listen(1).await, mesh.leader(3).await, mesh.leader(8).await);
     assert_eq!(mesh.greet().await, format!("3: {CALLER} through 127.63.1.9"));
@@ -118,8 +120,8 @@ async fn it_finds_a_live_control_plane_node_and_follows_failures_and_demotions()
 
 #[actix_web::test]
 async fn the_leader_learns_the_caller_through_a_worker_and_a_follower() {
-    let mesh = Mesh::start(2, &[1, 2]).await;
-    let (follower, own, port) = (mesh.listen(2).await, *mesh.at(2).ip(), mesh.port);
+    let mesh = Mesh::start(&[1, 2]).await;
+    let (follower, own, port) = (mesh.listen(2).await, *mesh.at(2).ip(), mesh.reserved.number());
     let (_sender, role) = watch::channel(Role::Following(*mesh.at(1).ip()));
     spawn(async move {
         loop {
@@ -134,7 +136,7 @@ async fn the_leader_learns_the_caller_through_a_worker_and_a_follower() {
 
 #[actix_web::test]
 async fn a_crowd_loses_its_own_connections_and_keeps_nobody_out() {
-    let mesh = Mesh::start(3, &[1]).await;
+    let mesh = Mesh::start(&[1]).await;
     let _leader = mesh.leader(1).await;
     let (early, mut crowd) = (mesh.call(CALLER).await, Vec::new());
     // Each from a network of its own, so the oldest connection would make room if they counted.

@@ -27,7 +27,7 @@ pub const KEY: &str = "ababababababababababababababababababababababababababababa
 /// The numbers of their addresses and keys. The first has a guardian, and its key is the cluster's id.
 pub const FIRST: u8 = 2;
 pub const TARGET: u8 = 4;
-const PATIENCE: Duration = Duration::from_secs(40);
+const PATIENCE: Duration = orama_testing::wait::LIMIT;
 
 pub struct Cluster<'a> {
     pub gateway: &'a mut Gateway,
@@ -74,10 +74,9 @@ pub fn certificate() -> String {
     Common::new(SECRET, vec![]).tls_certificate("gateway")
 }
 
-/// What all runs of a case share. No other test's mesh has this second octet.
-pub fn site(number: u8) -> Gateway {
-    let overlay = Some([127, 192 + (std::process::id() % 60) as u8, number]);
-    let mut gateway = Gateway::configure(Setting { guardians: 0, overlay, ..Setting::default() });
+/// What all runs of a case share.
+pub fn site() -> Gateway {
+    let mut gateway = Gateway::configure(Setting { guardians: 0, ..Setting::default() });
     let key = Common::new(SECRET, vec![]).tls_key("gateway");
     for (name, text) in [("crt", &*certificate()), ("key", &key), ("first", KEY)] {
         std::fs::write(gateway.folder.path().join(name), text).unwrap();

@@ -15,8 +15,8 @@ const OUTAGE: Duration = Duration::from_secs(50);
 const NEW: u8 = 1;
 
 /// The fake node fails after 20 s without a frame, so this also shows that the pings go on.
-async fn enroll_through_outage(site: u8, write: String) {
-    let mut site = cluster::site(site);
+async fn enroll_through_outage(write: String) {
+    let mut site = cluster::site();
     let mut cluster = Cluster::start(&mut site, &[PATH]).await;
     let invite = cluster.post("/v1/node/invite", json!({ "expiry_seconds": 600 })).await;
     let request = json!({
@@ -54,5 +54,5 @@ async fn an_enrollment_outlasts_an_outage_in_each_of_its_phases() {
         "UPDATE wireguard_peers SET detail = ?".into(),
         "INSERT OR REPLACE INTO settings VALUES recovery".into(),
     ];
-    join_all((240..).zip(writes).map(|(site, write)| enroll_through_outage(site, write))).await;
+    join_all(writes.into_iter().map(enroll_through_outage)).await;
 }

@@ -33,7 +33,7 @@ async fn panic_once(cluster: &mut Cluster<'_>, name: &str) {
 
 #[actix_web::test]
 async fn every_loop_recovers_from_a_panic() {
-    let mut gateway = site(238);
+    let mut gateway = site();
     let mut cluster = Cluster::start(&mut gateway, &[]).await;
     until_all_run(&mut cluster).await;
     let mut names: Vec<String> = tasks(&cluster).report().into_iter().map(|task| task.name).collect();
@@ -61,7 +61,7 @@ async fn every_loop_recovers_from_a_panic() {
 
 #[actix_web::test]
 async fn a_loop_that_keeps_failing_costs_the_lease_once_and_then_raises_an_alarm() {
-    let mut gateway = site(239);
+    let mut gateway = site();
     let mut cluster = Cluster::start(&mut gateway, &[]).await;
     until_all_run(&mut cluster).await;
     for _ in 0..6 {
