@@ -12,11 +12,14 @@ pub struct Release(pub &'static str);
 pub const OLDEST: Release = Release("9ed1074");
 pub const V0_3: Release = Release("5761bc7");
 pub const V0_4: Release = Release("2e3dde62");
+pub const V0_5: Release = Release("e0ec6ca5");
 /// The latest release. A test of one release's fixture names that release instead.
-pub const PREVIOUS: Release = V0_4;
-pub const ALL: [Release; 3] = [OLDEST, V0_3, V0_4];
+pub const PREVIOUS: Release = V0_5;
+pub const ALL: [Release; 4] = [OLDEST, V0_3, V0_4, V0_5];
 /// The releases whose fixtures include two whole clusters, in the same layout.
-pub const SINCE_0_3: [Release; 2] = [V0_3, V0_4];
+pub const SINCE_0_3: [Release; 3] = [V0_3, V0_4, V0_5];
+/// The releases whose fixtures also include a release folder, the CLI's configuration, scoped shares and rqlite's data.
+pub const SINCE_0_4: [Release; 2] = [V0_4, V0_5];
 
 /// Of every keystore among the fixtures.
 pub const PASSWORD: &str = "development";

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use orama_protocol::keys::AGENT_SHARE_CHECK_PATH;
-use orama_testing::releases::{Release, V0_3, V0_4};
+use orama_testing::releases::{Release, V0_3, V0_4, V0_5};
 use orama_testing::wait::blocking::until;
 use serde_json::Value;
 
@@ -44,7 +44,9 @@ fn copy(release: Release, name: &str, network: u8) -> Cluster {
 #[test]
 fn nodes_unlock_from_their_guardians_and_the_gateway_has_its_registry() {
     check_external(V0_3, 111);
-    reshares_from_its_spare_shares(&check_external(V0_4, 113));
+    for (release, network) in [(V0_4, 113), (V0_5, 115)] {
+        reshares_from_its_spare_shares(release, &check_external(release, network));
+    }
 }
 
 fn check_external(release: Release, network: u8) -> Cluster {
@@ -66,7 +68,7 @@ fn check_external(release: Release, network: u8) -> Cluster {
 }
 
 /// Without the host's guardians too few shares remain, so the key can only come from the node's own copy.
-fn reshares_from_its_spare_shares(cluster: &Cluster) {
+fn reshares_from_its_spare_shares(release: Release, cluster: &Cluster) {
     let custody = || cluster.json(&format!("node status node-{}", cluster.address(2)))["custody"].take();
     let reshared = |after: u64| {
         until("a new generation of shares", || {
@@ -74,10 +76,10 @@ fn reshares_from_its_spare_shares(cluster: &Cluster) {
             now["generation"].as_u64().filter(|it| *it > after && now["begun"] == *it && now["n"] == 7)
         })
     };
-    // The fixture has generation 5. The reshare after the boot replaces its spare shares, but not the key.
+    // Each fixture has generation 5. The reshare after the boot replaces its spare shares, but not the key.
     let generation = reshared(5);
     let file = "machine-1/mounted/agent/spare-shares";
-    V0_4.copy(&format!("external/{file}"), &cluster.path(file));
+    release.copy(&format!("external/{file}"), &cluster.path(file));
     let mut find = Command::new("find");
     find.arg(cluster.path("guardians")).args(["-ignore_readdir_race", "-name", "luks-*", "-delete"]);
     assert!(find.status().unwrap().success());
@@ -96,12 +98,18 @@ fn self_hosted_nodes_unlock_for_the_successor_and_keep_their_statements_and_secr
     for (release, version, network) in [(V0_3, "0.1.0", 112), (V0_4, "0.4.0", 114)] {
         check_self_hosted(release, version, network);
     }
+    let cluster = check_self_hosted(V0_5, "0.5.0", 116);
+    for number in [1, 2] {
+        let file = cluster.path(&format!("machine-{number}/mounted/data/app/token"));
+        let is_written = |text: &String| text == "the second credential of release 0.5";
+        until("the service's credential", || fs::read_to_string(&file).ok().filter(is_written));
+    }
 }
 
 /// `version` is what the release called itself.
-fn check_self_hosted(release: Release, version: &str, network: u8) {
+fn check_self_hosted(release: Release, version: &str, network: u8) -> Cluster {
     let mut cluster = copy(release, "self-hosted", network);
-    fs::create_dir(cluster.path("policies")).unwrap();
+    fs::create_dir_all(cluster.path("policies")).unwrap();
     release.copy("policies/rqlite.toml", &cluster.path("policies/rqlite.toml"));
     // A development node's release is its program's, and only the release that the file names is finalized.
     for file in [1, 2].map(|number| format!("machine-{number}/mounted/agent/finalize.json")) {
@@ -134,4 +142,5 @@ fn check_self_hosted(release: Release, version: &str, network: u8) {
             until("the same response", || compare(route, before, &get(route)));
         }
     }
+    cluster
 }

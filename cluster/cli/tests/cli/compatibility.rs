@@ -1,9 +1,10 @@
 //! The archives, release folder and command line of earlier releases, with today's CLI.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use orama_testing::command_line;
-use orama_testing::releases::{OLDEST, PASSWORD, Release, SINCE_0_3, V0_4, hex};
+use orama_testing::releases::{OLDEST, PASSWORD, Release, SINCE_0_3, SINCE_0_4, V0_4, V0_5, hex};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -33,9 +34,12 @@ fn checksum(file: &Path) -> String {
 
 #[test]
 fn a_backup_and_a_bundle_unpack_to_the_same_files() {
-    for (release, archive) in
-        [(OLDEST, "cluster.backup"), (OLDEST, "support.bundle"), (V0_4, "cluster.backup")]
-    {
+    for (release, archive) in [
+        (OLDEST, "cluster.backup"),
+        (OLDEST, "support.bundle"),
+        (V0_4, "cluster.backup"),
+        (V0_5, "cluster.backup"),
+    ] {
         let orama = orama(release, archive);
         let answer = succeeds(&orama, &["unpack", archive, "--into", "files"]);
         let names = answer["files"].as_array().unwrap().iter().map(|name| name.as_str().unwrap());
@@ -64,7 +68,7 @@ fn a_backup_becomes_the_folder_of_a_gateway() {
 /// `verify` does what a node does: it checks the signature, and follows every recipe to the release's root hash.
 #[test]
 fn the_release_folder_verifies_from_nothing_and_from_the_release_before() {
-    for release in [OLDEST, V0_4] {
+    for release in [OLDEST, V0_4, V0_5] {
         let orama = orama(release, "releases");
         let owner = orama_wallet::Keystore::parse(&release.bytes("wallet.json")).unwrap().address().unwrap();
         // The tiny images of this fixture cannot boot.
@@ -79,42 +83,62 @@ fn the_release_folder_verifies_from_nothing_and_from_the_release_before() {
 
 #[test]
 fn the_signed_manifest_still_covers_its_sbom() {
-    let orama = orama(V0_4, "releases");
-    let owner = orama_wallet::Keystore::parse(&V0_4.bytes("wallet.json")).unwrap().address().unwrap();
-    orama.file("releases/sbom/1.0.1.cdx.json", "{}");
-    let ran =
-        orama.run(&["release", "verify", "releases", "--skip-checks", "--signer", &owner.to_string()], "");
-    assert!(ran.code == 1 && ran.err.contains("sbom/1.0.1.cdx.json"), "{ran:?}");
+    for release in SINCE_0_4 {
+        let orama = orama(release, "releases");
+        let owner = orama_wallet::Keystore::parse(&release.bytes("wallet.json")).unwrap().address().unwrap();
+        orama.file("releases/sbom/1.0.1.cdx.json", "{}");
+        let ran = orama
+            .run(&["release", "verify", "releases", "--skip-checks", "--signer", &owner.to_string()], "");
+        assert!(ran.code == 1 && ran.err.contains("sbom/1.0.1.cdx.json"), "{ran:?}");
+    }
 }
 
 #[test]
 fn environments_keep_their_gateways_and_wallets() {
-    let orama = Orama::new();
-    V0_4.copy("config", &orama.folder.path().join(".config/orama"));
-    let mut found = Vec::new();
-    for environment in succeeds(&orama, &["env", "list"])["environments"].as_array().unwrap() {
-        let fields = ["name", "gateway_url", "is_active"];
-        found.push(fields.map(|field| environment[field].to_string()).join(" "));
-    }
-    V0_4.assert_content("environments", &found);
+    for release in SINCE_0_4 {
+        let orama = Orama::new();
+        release.copy("config", &orama.folder.path().join(".config/orama"));
+        let mut found = Vec::new();
+        for environment in succeeds(&orama, &["env", "list"])["environments"].as_array().unwrap() {
+            let fields = ["name", "gateway_url", "is_active"];
+            found.push(fields.map(|field| environment[field].to_string()).join(" "));
+        }
+        release.assert_content("environments", &found);
 
-    // The active environment has recorded an external signer, which the CLI asks for a signature.
-    let signer =
-        orama_wallet::Keystore::parse(&V0_4.bytes("self-hosted/wallet.json")).unwrap().address().unwrap();
-    let ran = orama.run(&["--json", "wallet"], "");
-    assert!(ran.err.contains(&format!(r#"{{"sign":{{"address":"{signer}""#)), "{ran:?}");
+        // The active environment has recorded an external signer, which the CLI asks for a signature.
+        let signer = orama_wallet::Keystore::parse(&release.bytes("self-hosted/wallet.json"))
+            .unwrap()
+            .address()
+            .unwrap();
+        let ran = orama.run(&["--json", "wallet"], "");
+        assert!(ran.err.contains(&format!(r#"{{"sign":{{"address":"{signer}""#)), "{ran:?}");
+    }
 }
 
-/// The owner's second wallet, which a succession added, checks every signature and hash.
+/// With a copy of the backup of service data, and the owner's second wallet, which a succession added.
+fn with_data_backup(release: Release) -> Orama {
+    let orama = Orama::new().variable("ORAMA_KEYSTORE", "wallet").variable("ORAMA_PASSWORD_FILE", "password");
+    orama.file("password", PASSWORD);
+    release.copy("data.backup", &orama.folder.path().join("backup"));
+    release.copy("self-hosted/successor.json", &orama.folder.path().join("wallet"));
+    orama
+}
+
+#[test]
+fn a_backup_gives_back_the_recovery_file_of_every_node() {
+    let orama = with_data_backup(V0_5);
+    succeeds(&orama, &["backup", "export-recovery", "--file", "backup"]);
+    let saved = std::fs::read_dir(orama.folder.path().join(".config/orama/recovery")).unwrap();
+    let saved = BTreeSet::from_iter(saved.map(|entry| checksum(&entry.unwrap().path())));
+    let files = [1, 2].map(|number| checksum(&V0_5.path(&format!("self-hosted/recovery-{number}.toml"))));
+    assert_eq!(saved, files.into());
+}
+
+/// `verify` checks every signature and hash.
 #[test]
 fn a_backup_of_service_data_verifies() {
     for release in SINCE_0_3 {
-        let orama = Orama::new();
-        orama.file("password", PASSWORD);
-        release.copy("data.backup", &orama.folder.path().join("backup"));
-        release.copy("self-hosted/successor.json", &orama.folder.path().join("wallet"));
-        let verify =
-            ["backup", "verify", "--file", "backup", "--keystore", "wallet", "--password-file", "password"];
+        let (orama, verify) = (with_data_backup(release), ["backup", "verify", "--file", "backup"]);
         let (today, before) = (succeeds(&orama, &verify), release.text("expected/data.backup.json"));
         for (key, value) in serde_json::from_str::<Value>(&before).unwrap().as_object().unwrap() {
             assert_eq!(&today[key], value, "{key}");

@@ -7,7 +7,7 @@ use orama_gateway::registry::{Node, Registry, Seal};
 use orama_gateway::{Config, open_registry, token};
 use orama_protocol::backup::DUMP_FILE;
 use orama_testing::command_line;
-use orama_testing::releases::{OLDEST, PASSWORD, Release, V0_3, V0_4};
+use orama_testing::releases::{OLDEST, PASSWORD, Release, V0_3, V0_4, V0_5};
 use orama_wallet::invite::SignedInvite;
 use orama_wallet::owner::Owner;
 use orama_wallet::{Keystore, SecretKey, archive};
@@ -120,7 +120,9 @@ fn the_secrets_of_a_sealed_registry_open() {
 
 #[test]
 fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_invite() {
-    for (release, invited) in [(V0_3, "node-127.77.112.3"), (V0_4, "node-127.77.114.4")] {
+    for (release, invited) in
+        [(V0_3, "node-127.77.112.3"), (V0_4, "node-127.77.114.4"), (V0_5, "node-127.77.116.4")]
+    {
         let folder = tempfile::tempdir().unwrap();
         import(release, "sealed-gateway/registry.sql", folder.path());
         let key = PrivateKeyDer::from_pem_slice(&release.bytes("sealed-gateway/tls.key")).unwrap();
@@ -141,6 +143,11 @@ fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_i
                 *held,
                 json!({ "sequence": statements[kind].sequence, "sha256": statements[kind].sha256() })
             );
+        }
+
+        if release.0 == V0_5.0 {
+            let secrets = statements["settings"].secret.as_ref().unwrap().expose();
+            assert!(secrets.contains("the second credential of release 0.5"));
         }
 
         let founder = at_node["owner"].as_str().unwrap().parse().unwrap();

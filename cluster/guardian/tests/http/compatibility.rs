@@ -1,7 +1,7 @@
 //! The stores and command lines of earlier releases, with today's guardian.
 
 use orama_testing::command_line;
-use orama_testing::releases::{OLDEST, V0_4};
+use orama_testing::releases::{OLDEST, SINCE_0_4};
 use serde_json::Value;
 
 use crate::client::{calling_from, folder, identity, start_with};
@@ -35,13 +35,15 @@ fn the_store_gives_back_every_share_and_remembers_its_owners() {
 /// Two addresses have stored a share under one identity and name, so the second has a scoped identity.
 #[test]
 fn a_scoped_share_is_returned_to_the_address_that_stored_it() {
-    let folder = folder();
-    V0_4.copy("scoped-guardian", folder.path());
-    let guardian = start_with(folder.path(), |_| {});
-    let name = "luks-00112233445566778899aabbccddeeff-g1";
-    for (host, share) in [(8, "first"), (9, "second")] {
-        let read = || guardian.share(&guardian.session(&identity('a')), name);
-        assert_eq!(calling_from([127, 0, 0, host].into(), read), share.as_bytes());
+    for release in SINCE_0_4 {
+        let folder = folder();
+        release.copy("scoped-guardian", folder.path());
+        let guardian = start_with(folder.path(), |_| {});
+        let name = "luks-00112233445566778899aabbccddeeff-g1";
+        for (host, share) in [(8, "first"), (9, "second")] {
+            let read = || guardian.share(&guardian.session(&identity('a')), name);
+            assert_eq!(calling_from([127, 0, 0, host].into(), read), share.as_bytes());
+        }
     }
 }
 
