@@ -1,6 +1,6 @@
 //! Writes the service directory for the node's gateway: which nodes run each service, and its ports and
-//! public names. It is derived only from the release, the settings and the admitted nodes, so a peer cannot
-//! attract connections to itself.
+//! public names. Only the release, the settings and the admitted nodes add to it, so a peer cannot attract
+//! connections to a service that is not placed there.
 
 use std::path::{Path, PathBuf};
 
@@ -38,16 +38,15 @@ fn write(file: &Path, directory: &Directory) -> Result<(), Box<dyn std::error::E
 }
 
 fn directory(facts: &Facts, services: &[String]) -> Directory {
-    let node = facts.node();
-    let others = node.members.iter().filter(|it| it.is_node && !node.departed.contains_key(&it.node_id));
-    let own = node.identity.iter().map(|own| (&own.node_id, own.wg_ip));
-    let mut nodes = Vec::from_iter(own.chain(others.map(|it| (&it.node_id, it.wg_ip))));
     // Every node uses the same order, so that one instance gets all connections, including those of an ACME
     // authority.
-    nodes.sort_by_key(|(node_id, address)| (facts.is_worker(node_id), *address));
+    let nodes = facts.nodes_in_order();
     let list = |service: &String| {
         let (policy, mut listing) = (facts.policy(service)?, Listing::default());
-        listing.nodes.extend(nodes.iter().filter(|(id, _)| facts.runs_on(id, service)).map(|(_, at)| *at));
+        for (node_id, address) in nodes.iter().filter(|(node_id, _)| facts.runs_on(node_id, service)) {
+            let list = if facts.serves(node_id, service) { &mut listing.nodes } else { &mut listing.others };
+            list.push(*address);
+        }
         listing.ports = policy.client_ports();
         if let Some(tls) = policy.tls() {
             (listing.names, listing.tls_port) = (tls.names.clone(), Some(tls.port));

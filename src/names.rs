@@ -14,11 +14,11 @@ pub fn keep(file: &Path, facts: &Facts, services: Vec<String>) -> Result<(), Vau
     let (tasks, file, facts) = (facts.tasks(), PathBuf::from(file), facts.clone());
     let (changes, placed) = (facts.watch(), facts.watch_profiles());
     let current = move || {
-        let hostname = |service: &str| match facts.policy(service) {
-            Some(policy) => policy.hostname.clone(),
-            None => service.to_owned(),
+        let hostname = |node_id: &str, service: &str| {
+            let name = facts.policy(service).map_or_else(|| service.to_owned(), |it| it.hostname.clone());
+            facts.runs_on(node_id, service).then_some(name)
         };
-        text(&facts.node(), &services, |node_id, service| facts.runs_on(node_id, service), hostname)
+        text(&facts.node(), &services, |node_id, service| facts.serves(node_id, service), hostname)
     };
     let written = RefCell::new(current());
     write_atomically(&file, written.borrow().as_bytes(), 0o644)?;
@@ -45,17 +45,18 @@ pub fn keep(file: &Path, facts: &Facts, services: Vec<String>) -> Result<(), Vau
     Ok(())
 }
 
+/// `hostname` gives that of a service on a node, if it runs there.
 fn text(
     node: &NodeFacts,
     services: &[String],
-    runs_on: impl Fn(&str, &str) -> bool,
-    hostname: impl Fn(&str) -> String,
+    serves: impl Fn(&str, &str) -> bool,
+    hostname: impl Fn(&str, &str) -> Option<String>,
 ) -> String {
     let mut text = String::from("# written by orama-agent\n127.0.0.1 localhost\n::1 localhost\n");
     let mut line = |address: Ipv4Addr, node_id: &str, is_node: bool, more: &str| {
         // Writing to a String cannot fail.
         let _ = write!(text, "{address} {node_id}.nodes.orama.internal{more}");
-        for service in services.iter().filter(|service| is_node && runs_on(node_id, service)) {
+        for service in services.iter().filter(|service| is_node && serves(node_id, service)) {
             let _ = write!(text, " {service}.orama.internal");
         }
         text.push('\n');
@@ -66,8 +67,8 @@ fn text(
             line(member.wg_ip, &member.node_id, member.is_node, "");
         }
         // Each hostname gets its own line, because the first name on a line is the canonical one.
-        let here = services.iter().filter(|service| runs_on(&own.node_id, service));
-        for name in here.map(|service| hostname(service)).filter(|name| name != "localhost") {
+        let here = services.iter().filter_map(|service| hostname(&own.node_id, service));
+        for name in here.filter(|name| name != "localhost") {
             let _ = writeln!(text, "{} {name}", own.wg_ip);
         }
     }
@@ -91,7 +92,7 @@ mod tests {
         let services = ["olric".to_owned(), "rqlite".to_owned()];
         node.members = vec![member(5, true), member(11, false)];
         let runs_on = |node_id: &str, service: &str| (node_id, service) != ("node-10.0.0.5", "olric");
-        let hostname = |service: &str| service.replace("olric", "cache");
+        let hostname = |_: &str, service: &str| Some(service.replace("olric", "cache"));
         assert_eq!(
             text(&node, &services, runs_on, hostname),
             "# written by orama-agent\n127.0.0.1 localhost\n::1 localhost\n"

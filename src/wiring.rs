@@ -131,6 +131,7 @@ pub async fn run_on(
     let release = actors.release_trial(&system, config, timings);
     actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
     let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
+    orama_actors::serving::start(facts, volume.data.root());
     names::keep(&settings.run.join(HOSTS), facts, services.clone())?;
     follow_placement(&actors, network.firewall.clone(), services);
     let user_of = |service: &str| {

@@ -21,8 +21,10 @@ pub mod unlock;
 pub mod update;
 pub mod wg;
 
-// The loop that keeps the guardian's shares. It owns state as an actor does, but has no mailbox.
+// The loops that keep the guardian's shares, and the nodes that serve unshared data. They own state as an
+// actor does, but have no mailbox.
 pub mod held;
+pub mod serving;
 
 // The links to all actors, what they share, and the items of earlier releases.
 mod compat;

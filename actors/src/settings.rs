@@ -114,7 +114,7 @@ impl State {
                 facts.publish_stored_profile(PUBLISHER, profile.active.clone());
             }
         });
-        self.release.publish(facts, &latest.settings);
+        self.release.publish(facts, &latest);
     }
 
     fn step<T>(&self, step: impl FnOnce(&mut Machine) -> T) -> T {
@@ -315,7 +315,7 @@ impl Handler<Place> for SettingsActor {
 
     fn handle(&mut self, _: Place, context: &mut Self::Context) {
         let Setup { facts, services, state, .. } = &*self.setup;
-        if facts.node().volume_ready && !state.release.apply(facts, services, &inputs(facts).0.settings) {
+        if facts.node().volume_ready && !state.release.apply(facts, services, &inputs(facts).0) {
             facts.raise_alarm("cannot start or stop a service as the settings say; reboot this node");
         }
         if placement::awaits_secret(facts) && !std::mem::replace(&mut self.is_polling, true) {

@@ -28,7 +28,7 @@ const CLI_LAYERS: Layers = &[
 const ACTOR_LAYERS: Layers = &[
     "registry",
     "boot",
-    "enroll health held membership trials update",
+    "enroll health held membership serving trials update",
     "secrets settings statements unlock",
     "services",
     "service",
@@ -177,7 +177,7 @@ fn the_actors_imports_point_down_and_form_no_cycle() {
 
 #[test]
 fn each_top_level_module_of_the_actors_is_an_actor_in_the_registry() {
-    const OTHERS: [&str; 5] = ["compat", "held", "lib", "registry", "shared"];
+    const OTHERS: [&str; 6] = ["compat", "held", "lib", "registry", "serving", "shared"];
     let sources = BTreeMap::from_iter(sources());
     let registry = &sources["actors/src/registry.rs"];
     for (path, text) in &sources {

@@ -13,6 +13,7 @@ use orama_protocol::profiles::ReleaseProfile;
 use orama_protocol::roles::{CONTROL_PLANE_SECRETS, GATEWAY, NodeRole};
 
 use super::PUBLISHER;
+use super::latest::Latest;
 use crate::facts::Facts;
 use crate::facts::placement::Placement;
 use crate::roles;
@@ -76,7 +77,8 @@ impl Release {
         Self { policies, pinned, volume_root: volume_root.into() }
     }
 
-    fn place(&self, settings: &Settings, workers: BTreeSet<String>) -> Placement {
+    fn place(&self, latest: &Latest, workers: BTreeSet<String>) -> Placement {
+        let settings = &latest.settings;
         let named: BTreeSet<&String> =
             settings.members.values().flatten().chain(settings.node.keys()).collect();
         let place = |(name, _): (&String, _)| {
@@ -90,6 +92,7 @@ impl Release {
             ((*node_id).clone(), own.map(|policy| (policy.name.clone(), secrets(policy))).collect())
         };
         Placement {
+            revision: latest.sequence,
             control_plane: self.pinned.iter().filter(|(_, why)| why.is_none()).map(place).collect(),
             workers,
             assigned: named.iter().map(assign).collect(),
@@ -99,10 +102,10 @@ impl Release {
 
     /// Publishes the placement, and starts and stops services to match. Returns false if a message could not
     /// be sent to the services actor.
-    pub fn apply(&self, facts: &Facts, services: &Link<ServicesActor>, settings: &Settings) -> bool {
+    pub fn apply(&self, facts: &Facts, services: &Link<ServicesActor>, latest: &Latest) -> bool {
         let before: Vec<bool> = self.pinned.keys().map(|name| facts.runs_here(name)).collect();
         let forwarded = facts.forwards_only(GATEWAY);
-        self.publish(facts, settings);
+        self.publish(facts, latest);
         let mut is_sent = true;
         for (name, ran) in self.pinned.keys().cloned().zip(before) {
             let sent = match (ran, facts.runs_here(&name)) {
@@ -118,9 +121,10 @@ impl Release {
         is_sent
     }
 
-    pub fn publish(&self, facts: &Facts, settings: &Settings) {
+    pub fn publish(&self, facts: &Facts, latest: &Latest) {
+        let settings = &latest.settings;
         let node_id = facts.variables().map(|variables| variables.node_id).unwrap_or_default();
-        let mut placement = self.place(settings, roles::workers(facts, &self.volume_root));
+        let mut placement = self.place(latest, roles::workers(facts, &self.volume_root));
         let is_worker = placement.workers.contains(&node_id);
         let is_retiring = |policy: &&Arc<Policy>| {
             policy.cluster.membership.is_some()

@@ -9,7 +9,7 @@ use std::time::Duration;
 use actix_web::body::{BodySize, MessageBody as _};
 use actix_web::dev::Server;
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_protocol::routes::{MEMBERS, PROFILE, READINESS, SETTINGS, STATEMENTS};
+use orama_protocol::routes::{MEMBERS, PROFILE, READINESS, SERVING, SETTINGS, STATEMENTS};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
@@ -45,6 +45,7 @@ pub fn serve_node(
             .route(PROFILE.path, web::get().to(profile))
             .configure(crate::secrets::routes)
             .route(READINESS.path, web::get().to(services))
+            .route(SERVING.path, web::get().to(serving))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));
     })
 }
@@ -111,6 +112,13 @@ async fn profile(facts: web::Data<Facts>, service: web::Path<String>) -> HttpRes
 
 async fn services(facts: web::Data<Facts>) -> HttpResponse {
     HttpResponse::Ok().json(readiness::of(&facts))
+}
+
+async fn serving(facts: web::Data<Facts>) -> HttpResponse {
+    match facts.serving_record() {
+        Some(record) => HttpResponse::Ok().json(record),
+        None => HttpResponse::ServiceUnavailable().finish(),
+    }
 }
 
 async fn held(store: web::Data<Store>) -> HttpResponse {

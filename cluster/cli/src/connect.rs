@@ -1,5 +1,6 @@
 //! `orama connect`: forwards a local port to a service, through the gateway. The gateway chooses a healthy node for each
-//! connection, so a client follows a failover by connecting again.
+//! connection, so a client follows a failover by connecting again. With `--node`, and for a service with unshared data,
+//! every connection goes to the same node.
 
 mod backlog;
 mod carry;
@@ -16,9 +17,10 @@ use self::carry::Tunnel;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{CallError, Gateway};
 use crate::output::Output;
-use crate::suggest;
+use crate::selection::{self, Node};
 use crate::text::printable;
 use crate::wait::Wait;
+use crate::{fleet, suggest};
 
 /// How long a client's connection waits for a healthy instance, as during the service's election.
 const FAILOVER_LIMIT: Duration = Duration::from_secs(15);
@@ -44,15 +46,19 @@ pub struct ConnectArgs {
     /// The port on 127.0.0.1; 0 takes any free one [default: the service's port].
     #[arg(long, value_name = "PORT")]
     listen: Option<u16>,
+    /// Connect only to the node with this id, name or mesh address, for example to read its copy of the data.
+    #[arg(long, value_name = "NODE", value_parser = selection::node_id)]
+    node: Option<String>,
 }
 
 pub fn run(args: &ConnectArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let chosen = args.listen.map(|port| listen(args, port)).transpose()?;
     let known = CLIENTS.iter().find(|(name, ..)| *name == args.service);
-    let request = ConnectRequest::new(args.service.clone(), args.port.or(known.map(|(_, port, _)| *port)));
+    let mut request =
+        ConnectRequest::new(args.service.clone(), args.port.or(known.map(|(_, port, _)| *port)));
+    request.node_id = args.node.as_deref().map(|name| find_node(gateway, name)).transpose()?;
     // A first connection, so that a refusal ends the command.
-    let Connected { node_id, port, .. } =
-        Tunnel::open(gateway, &request).map_err(|it| refused(&request, it))?.close();
+    let Connected { node_id, port, .. } = checked(&request, Tunnel::open(gateway, &request))?.close();
     let (listener, local) = match chosen {
         Some(chosen) => chosen,
         None => listen(args, if port < FIRST_FREE_PORT { 0 } else { port })?,
@@ -85,13 +91,32 @@ pub fn run(args: &ConnectArgs, gateway: &Gateway, output: &Output) -> Result<(),
     Ok(())
 }
 
+fn find_node(gateway: &Gateway, name: &str) -> Result<String, Failure> {
+    let (_, report) = fleet::fetch(gateway).map_err(|error| error.into_failure("cannot list the nodes"))?;
+    Ok(Node::named(name).find(&report)?.node_id.clone())
+}
+
+/// Returns the tunnel only if it leads to the node that the request names. Nothing has been sent through it yet.
+fn checked(request: &ConnectRequest, opened: Result<Tunnel, CallError>) -> Result<Tunnel, Failure> {
+    let tunnel = opened.map_err(|error| refused(request, error))?;
+    match request.node_id.as_ref().filter(|wanted| **wanted != tunnel.connected.node_id) {
+        None => Ok(tunnel),
+        Some(wanted) => {
+            let what =
+                format!("cannot connect to {} on {wanted}: the gateway chose another node", request.service);
+            Err(Failure::new(Exit::Failed, printable(&what, 200)).next("update the cluster to use --node"))
+        }
+    }
+}
+
 /// With the port that it got.
 fn listen(args: &ConnectArgs, port: u16) -> Result<(TcpListener, u16), Failure> {
     let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     bound.and_then(|listener| listener.local_addr().map(|at| (listener, at.port()))).map_err(|error| {
         let remote = args.port.map(|port| format!("--port={port}"));
+        let node = args.node.as_ref().map(|node| format!("--node={node}"));
         let mut words = vec!["connect", args.service.as_str(), "--listen", "0"];
-        words.extend(remote.as_deref());
+        words.extend(remote.iter().chain(&node).map(String::as_str));
         Failure::new(Exit::Usage, format!("cannot listen on 127.0.0.1:{port}: {error}"))
             .next(format!("take any free port with `{}`", suggest::command(&words)))
     })
@@ -102,6 +127,9 @@ fn refused(request: &ConnectRequest, error: CallError) -> Failure {
     let CallError::Status { status, .. } = error else { return error.into_failure(&doing) };
     let placement = suggest::command(&["service", "status"]);
     let (exit, next) = match status {
+        400 if request.node_id.is_some() => {
+            (Exit::Usage, "correct the name, or --port; --node needs an updated cluster".to_owned())
+        }
         400 => (Exit::Usage, "correct the name, or --port".to_owned()),
         403 => (Exit::Unauthorized, "ask the cluster's owner for a credential with the role own".into()),
         404 => (Exit::NotFound, format!("see `{placement}`; connect needs a self-hosted, updated cluster")),
@@ -126,7 +154,7 @@ fn forward(gateway: &Gateway, request: &ConnectRequest, client: &TcpStream) -> R
                     "{why}; after a rotation of the cluster secret, run `orama login` and start this command again"
                 ));
             }
-            opened => break opened.map_err(|error| refused(request, error).what().to_owned())?,
+            opened => break checked(request, opened).map_err(|failure| failure.what().to_owned())?,
         }
     };
     let node_id = tunnel.connected.node_id.clone();

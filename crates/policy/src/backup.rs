@@ -55,13 +55,22 @@ impl crate::Policy {
         !OWN_SERVICES.contains(&self.name.as_str())
     }
 
+    /// Whether its `[cluster]` table makes the instances one group.
+    pub fn is_replicated(&self) -> bool {
+        !self.cluster.join.is_empty() || self.cluster.membership.is_some()
+    }
+
+    /// Whether each instance has data that matters, and that no other instance has.
+    pub fn has_unshared_data(&self) -> bool {
+        self.backup.as_ref().is_some_and(|it| it.format == BackupFormat::Files) && !self.is_replicated()
+    }
+
     /// Refuses to set aside the data of a service that has none, or whose data other nodes rely on.
     /// Such a service can still have a copy from an unfinished prepare step, which may be deleted.
     pub fn check_data_command(&self, only_deletes: bool) -> Result<(), &'static str> {
-        let is_replicated = !self.cluster.join.is_empty() || self.cluster.membership.is_some();
         if self.filesystem.writable.is_empty() {
             Err("it has no writable path")
-        } else if !self.is_added() || (is_replicated && !only_deletes) {
+        } else if !self.is_added() || (self.is_replicated() && !only_deletes) {
             Err("it is replicated or part of OramaOS; for a database, use `orama cluster rebuild`")
         } else {
             Ok(())

@@ -150,6 +150,8 @@ pub const SETTINGS: Route = peer("GET", PROGRESS_PATH).limits(3, 1);
 pub const PROFILE: Route = peer("GET", "/profiles/{service}").limits(3, 1);
 /// A short timeout, as a release's trial counts its time in checks.
 pub const READINESS: Route = peer("GET", "/readiness").limits(2, 16);
+/// 256 services take 35 kB.
+pub const SERVING: Route = peer("GET", "/serving").limits(3, 64);
 pub const GRANT: Route = peer("POST", "/grant")
     .proof("the caller's WireGuard key; it gets the secrets of its role, sealed to its volume")
     .changes("notes a proof that the caller has the current secrets")
@@ -176,6 +178,7 @@ pub const ALL: &[Route] = {
         SETTINGS,
         PROFILE,
         READINESS,
+        SERVING,
         GRANT,
         WAKE,
         CREDENTIALS,

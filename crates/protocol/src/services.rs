@@ -27,8 +27,10 @@ pub type Directory = BTreeMap<String, Listing>;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Listing {
-    /// Where the service is placed, in the order in which nodes are tried.
+    /// The nodes that take a connection that names none, in the order in which they are tried.
     pub nodes: Vec<Ipv4Addr>,
+    /// The other nodes that run the service. Their data is not the same, so a connection must name them.
+    pub others: Vec<Ipv4Addr>,
     /// The only ports that a gateway connects to. The first is the default.
     pub ports: Vec<u16>,
     /// TLS connections for these host names go to `tls_port`.
@@ -44,11 +46,15 @@ pub struct ConnectRequest {
     /// A TCP port that the service's profile names. Default: the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
+    /// The id of the node to connect to. Default: the gateway chooses. Release 0.5 and earlier ones do not
+    /// keep to it, so compare it with the first frame.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_id: Option<String>,
 }
 
 impl ConnectRequest {
     pub fn new(service: String, port: Option<u16>) -> Self {
-        Self { service, port }
+        Self { service, port, node_id: None }
     }
 }
 

@@ -1,11 +1,15 @@
-//! Which nodes run which service, as plain data. The settings actor computes it.
+//! Which nodes run which service, and which of them serves unshared data, as plain data. The settings actor
+//! computes the former, and `serving` the latter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use orama_protocol::roles::GATEWAY;
+use serde::{Deserialize, Serialize};
 
 #[derive(Default, PartialEq)]
 pub(crate) struct Placement {
+    /// The sequence number of the settings that it is derived from.
+    pub revision: u64,
     /// For each service: whether it runs on control-plane nodes by default, and the nodes that are exceptions
     /// to that default.
     pub control_plane: BTreeMap<String, (bool, BTreeSet<String>)>,
@@ -17,6 +21,32 @@ pub(crate) struct Placement {
     pub retiring: BTreeSet<String>,
 }
 
+/// Where the settings place a service, whichever nodes are members.
+pub(crate) struct Assignment {
+    /// The node ids for which the settings enable it, by id or by label.
+    pub named: BTreeSet<String>,
+    /// The same, unless it runs on further nodes by default. For a pinned service these are the named
+    /// control-plane nodes, if there are any, since the owner has no other way to choose one.
+    pub only: Option<BTreeSet<String>>,
+    /// Whether the settings cannot turn it off, because a replicated service needs it.
+    pub is_pinned: bool,
+}
+
+/// The content of `serving.json`, and the reply to `GET /serving`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ServingNodes {
+    /// The sequence number of the last settings that were applied to it.
+    pub revision: u64,
+    pub services: BTreeMap<String, Holder>,
+}
+
+/// A machine with a copy of a service's data. Its key tells it from a later machine with the same id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Holder {
+    pub node_id: String,
+    pub public_key: String,
+}
+
 impl Placement {
     pub const ON_EVERY_NODE: [&str; 2] = ["vault-guardian", GATEWAY];
 
@@ -26,5 +56,20 @@ impl Placement {
             return is_assigned || Self::ON_EVERY_NODE.contains(&service);
         }
         self.control_plane.get(service).is_none_or(|(usual, others)| *usual != others.contains(node_id))
+    }
+
+    pub fn assignment_of(&self, service: &str) -> Assignment {
+        let assigned = self.assigned.iter().filter(|(_, own)| own.contains_key(service));
+        let named = BTreeSet::from_iter(assigned.map(|(node_id, _)| node_id.clone()));
+        let (named, only) = match self.control_plane.get(service) {
+            Some((true, _)) => (named, None),
+            // These exceptions also cover a service that may not be assigned to a worker.
+            Some((false, enabled)) => (enabled.clone(), Some(enabled.clone())),
+            None => {
+                let named = &named - &self.workers;
+                (named.clone(), Some(named).filter(|named| !named.is_empty()))
+            }
+        };
+        Assignment { named, only, is_pinned: !self.control_plane.contains_key(service) }
     }
 }

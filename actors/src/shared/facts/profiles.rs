@@ -1,8 +1,10 @@
 //! Each service's current profile, and the nodes on which it runs. The settings actor writes these. The
-//! trials actor writes which trial runs. Two facts are [`Layered`]: a trial overrides a service's profile,
-//! and a new list of peers overrides the workers, each until the settings actor publishes that fact again.
+//! trials actor writes which trial runs, and `serving` which node takes the connections to unshared data.
+//! Two facts are [`Layered`]: a trial overrides a service's profile, and a new list of peers overrides the
+//! workers, each until the settings actor publishes that fact again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use orama_config::settings::credentials::Values;
@@ -14,7 +16,7 @@ use orama_protocol::trials::{PeerState, Trial, Turn};
 use tokio::sync::watch;
 
 use super::layered::Layered;
-use super::placement::Placement;
+use super::placement::{Assignment, Placement, ServingNodes};
 use super::publisher::{self, Publisher};
 use super::{Facts, GATEWAY, Member, REGISTRY};
 use crate::lifecycle::machine::Phase;
@@ -26,6 +28,10 @@ pub struct Profiles {
     /// The sources of `placement.workers`.
     workers: Layered<BTreeSet<String>>,
     turns: BTreeMap<Trial, Turn>,
+    /// For each service whose instances are not interchangeable: the node that takes its connections, if any.
+    serving: BTreeMap<String, Option<String>>,
+    /// It is `None` until it has been read from the volume.
+    serving_record: Option<ServingNodes>,
 }
 
 struct Entry {
@@ -74,6 +80,54 @@ impl Facts {
 
     pub fn runs_on(&self, node_id: &str, service: &str) -> bool {
         self.0.profiles.borrow().placement.runs_on(node_id, service)
+    }
+
+    /// Returns whether a connection to the service that names no node may go to this one.
+    pub fn serves(&self, node_id: &str, service: &str) -> bool {
+        let profiles = self.0.profiles.borrow();
+        let is_allowed = profiles.serving.get(service).is_none_or(|only| only.as_deref() == Some(node_id));
+        is_allowed && profiles.placement.runs_on(node_id, service)
+    }
+
+    /// Returns the id and address of this node and the others: the control plane before the workers, then by
+    /// address. Every node has the same order.
+    pub fn nodes_in_order(&self) -> Vec<(String, Ipv4Addr)> {
+        let node = self.node();
+        let others =
+            node.members.into_iter().filter(|it| it.is_node && !node.departed.contains_key(&it.node_id));
+        let own = node.identity.into_iter().map(|own| (own.node_id, own.wg_ip));
+        let mut nodes = Vec::from_iter(own.chain(others.map(|it| (it.node_id, it.wg_ip))));
+        nodes.sort_by_key(|(node_id, address)| (self.is_worker(node_id), *address));
+        nodes
+    }
+
+    pub(crate) fn assignment_of(&self, service: &str) -> Assignment {
+        self.0.profiles.borrow().placement.assignment_of(service)
+    }
+
+    pub(crate) fn placement_revision(&self) -> u64 {
+        self.0.profiles.borrow().placement.revision
+    }
+
+    pub(crate) fn serving_record(&self) -> Option<ServingNodes> {
+        self.0.profiles.borrow().serving_record.clone()
+    }
+
+    pub(crate) fn publish_serving_record(&self, _: Publisher<publisher::Serving>, record: ServingNodes) {
+        self.0.profiles.send_if_modified(|profiles| {
+            profiles.serving_record = Some(record);
+            false
+        });
+    }
+
+    pub(crate) fn publish_serving(
+        &self,
+        _: Publisher<publisher::Serving>,
+        serving: BTreeMap<String, Option<String>>,
+    ) {
+        self.0.profiles.send_if_modified(|profiles| {
+            std::mem::replace(&mut profiles.serving, serving) != profiles.serving
+        });
     }
 
     /// Returns whether the service is placed on this node, or this node is still leaving its Raft group.

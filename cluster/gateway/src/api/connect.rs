@@ -106,11 +106,11 @@ pub async fn open(
     asked: HttpRequest,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let ConnectRequest { service, port, .. } = request::json(&request::body(payload).await?)?;
+    let ConnectRequest { service, port, node_id, .. } = request::json(&request::body(payload).await?)?;
     check_name(&service)?;
     let window_bytes = window_bytes(&asked)?;
     let Instance { stream: socket, address, lost } =
-        services.open(&service, port, |_| Some(BUFFER_BYTES)).await.map_err(refused)?;
+        services.open((&service, node_id.as_deref()), port, |_| Some(BUFFER_BYTES)).await.map_err(refused)?;
     if tunnels.open.borrow().len() >= TUNNELS_MAX {
         let message = format!("{TUNNELS_MAX} connections to services are open already");
         return Err(ApiError::coded(ErrorCode::TooManyRequests, message));
@@ -145,10 +145,10 @@ fn window_bytes(asked: &HttpRequest) -> Result<Option<u64>, ApiError> {
 
 fn refused(error: OpenError) -> ApiError {
     let code = match error {
-        OpenError::Unknown | OpenError::Nowhere => ErrorCode::UnknownService,
+        OpenError::Unknown | OpenError::Nowhere | OpenError::NotThere => ErrorCode::UnknownService,
         OpenError::NoPort => ErrorCode::Conflict,
         OpenError::OtherPort(_) => ErrorCode::BadRequest,
-        OpenError::Unhealthy => ErrorCode::Unavailable,
+        OpenError::Unhealthy | OpenError::NoServingCopy => ErrorCode::Unavailable,
     };
     ApiError::coded(code, error.to_string())
 }

@@ -20,7 +20,7 @@ use actix_rt::Arbiter;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use orama_protocol::routes::READINESS;
-use orama_protocol::services::{DIRECTORY_FILE, Directory};
+use orama_protocol::services::{DIRECTORY_FILE, Directory, Listing};
 use orama_protocol::update::{RELEASE_PORT, Serving};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -53,6 +53,10 @@ pub enum OpenError {
     Unknown,
     #[error("the settings place it on no node")]
     Nowhere,
+    #[error("the settings do not place it on that node")]
+    NotThere,
+    #[error("none of its copies serves connections now; see `orama status`, or name a node")]
+    NoServingCopy,
     #[error("it has no port for clients")]
     NoPort,
     #[error("its ports are {0:?}")]
@@ -140,32 +144,42 @@ impl Services {
         service_named(&self.directory(), name)
     }
 
-    /// To the first healthy instance in the directory's order. `port` is by default the service's first.
-    /// `buffer_bytes` gives the size of the socket's buffers for a node, or `None` to let the kernel choose.
+    /// Connects to the instance on `node_id`, or else to the first healthy one in the directory's order. `port` is
+    /// by default the service's first. `buffer_bytes` gives the size of the socket's buffers for a node, or
+    /// `None` to let the kernel choose.
     pub async fn open(
         self: &Arc<Self>,
-        service: &str,
+        (service, node_id): (&str, Option<&str>),
         port: Option<u16>,
         buffer_bytes: impl Fn(Ipv4Addr) -> Option<u32>,
     ) -> Result<Instance, OpenError> {
-        self.open_in(&self.directory(), service, port, buffer_bytes).await
+        let mut listing = self.directory().get(service).ok_or(OpenError::Unknown)?.clone();
+        if let Some(node_id) = node_id {
+            let mut placed = listing.nodes.iter().chain(&listing.others);
+            let node = placed.find(|node| orama_protocol::node_id(**node) == node_id);
+            listing.nodes = vec![*node.ok_or(OpenError::NotThere)?];
+        }
+        self.open_in(&listing, service, port, buffer_bytes).await
     }
 
-    /// Does the same with a directory that the caller has just read.
+    /// Connects to the first healthy instance among the listing's `nodes`.
     async fn open_in(
         self: &Arc<Self>,
-        directory: &Directory,
+        listing: &Listing,
         service: &str,
         port: Option<u16>,
         buffer_bytes: impl Fn(Ipv4Addr) -> Option<u32>,
     ) -> Result<Instance, OpenError> {
-        let listing = directory.get(service).ok_or(OpenError::Unknown)?;
         let port = port.unwrap_or(*listing.ports.first().ok_or(OpenError::NoPort)?);
         if !listing.ports.contains(&port) {
             return Err(OpenError::OtherPort(listing.ports.clone()));
         }
         if listing.nodes.is_empty() {
-            return Err(OpenError::Nowhere);
+            return Err(if listing.others.is_empty() {
+                OpenError::Nowhere
+            } else {
+                OpenError::NoServingCopy
+            });
         }
         let search = async {
             let mut nodes =

@@ -131,9 +131,8 @@ impl Service {
 
     /// Refuses to turn off a service whose peers count on this node's vote or copies.
     pub fn check_placement(&self, policy: &Policy) -> Result<(), String> {
-        let is_replicated = !policy.cluster.join.is_empty() || policy.cluster.membership.is_some();
         let keeps_pins = policy.backup.as_ref().is_some_and(|it| it.format == BackupFormat::IpfsCluster);
-        if self.run == Some(false) && (is_replicated || keeps_pins) {
+        if self.run == Some(false) && (policy.is_replicated() || keeps_pins) {
             return Err(format!("cannot turn off {}: other nodes rely on this node's replica", policy.name));
         }
         Ok(())

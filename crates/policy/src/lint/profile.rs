@@ -35,10 +35,14 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
 
 fn backup(list: &mut Findings<'_>, profile: &Profile<'_>) {
     if let Some(folder) = profile.raw.filesystem.writable.first().filter(|_| profile.policy.lacks_backup()) {
+        let failover = match profile.policy.is_replicated() {
+            true => "",
+            false => ", and connections fail over between the nodes' separate copies of it",
+        };
         list.warn(
             "no-backup",
             folder.span(),
-            "no [backup] table: backups leave this data out",
+            format!("no [backup] table: backups leave this data out{failover}"),
             "add [backup] with format = \"files\", or `disposable = true` to [filesystem] if it can be lost",
         );
     }

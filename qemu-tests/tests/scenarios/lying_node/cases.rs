@@ -70,6 +70,10 @@ impl Forgeries {
             ("GET", "/settings") => reply(json!({ "sequence": MAX, "network": "reverted" })),
             ("GET", "/profiles/{service}") => reply(json!({ "sequence": MAX, "state": "reverted" })),
             ("GET", "/readiness") => reply(json!({ "registry": "ready", "rqlite": "ready" })),
+            ("GET", "/serving") => {
+                let own = json!({ "node_id": node_id(self.own), "public_key": STRANGER_KEY });
+                reply(json!({ "revision": MAX, "services": { "registry": own, "rqlite": own } }))
+            }
             ("POST", "/grant" | "/credentials" | "/v1/agent/grant") | ("GET", "/v1/agent/grant") => {
                 (vec![grant.clone()], vec![grant])
             }

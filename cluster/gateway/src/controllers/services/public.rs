@@ -121,7 +121,7 @@ impl Sorter {
             small.or((node == self.services.own || node.is_loopback()).then_some(LOCAL_BUFFER_BYTES))
         };
         let mut instance =
-            self.services.open_in(&directory, &service, listing.tls_port, buffer_bytes).await.ok()?;
+            self.services.open_in(listing, &service, listing.tls_port, buffer_bytes).await.ok()?;
         if listing.proxy_protocol {
             let header = proxy_header(caller.peer_addr().ok()?, caller.local_addr().ok()?);
             instance.stream.write_all(header.as_bytes()).await.ok()?;

@@ -137,3 +137,22 @@ async fn only_an_owner_reaches_only_listed_ports_of_healthy_instances() {
         gateway.client.post(gateway.url(CONNECT_PATH)).bearer_auth(key(&gateway, "bo", "operate").await);
     assert_eq!(request.send_json(&json!({ "service": "app" })).await.unwrap().status(), 403);
 }
+
+#[actix_web::test]
+async fn another_copy_is_reached_only_by_its_name_even_while_the_serving_one_is_down() {
+    let gateway = Gateway::start().await;
+    // Node 2 serves, and is off. Node 4 claims a service that is not placed there.
+    let _agents = (instance(&gateway, 3).await, instance(&gateway, 4).await);
+    let node_id = |last| format!("node-{}", gateway.overlay(last));
+    for serving in [&[2][..], &[]] {
+        let mut app = listing(&gateway, serving);
+        app["others"] = json!([gateway.overlay(3)]);
+        list(&gateway, json!({ "app": app }));
+        assert!(super::visit(&gateway).await.is_none());
+        for (named, status) in [(None, 503), (Some(node_id(4)), 404), (Some(node_id(3)), 200_u16)] {
+            let request = gateway.client.post(gateway.url(CONNECT_PATH)).bearer_auth(&gateway.admin_key);
+            let response = request.send_json(&json!({ "service": "app", "node_id": named })).await.unwrap();
+            assert_eq!(response.status(), status, "{serving:?} {named:?}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Keeps the connections to a service with unshared data on one node. This loop stores which node that is, and
+//! publishes it for the gateway's directory and the mesh names. `machine` makes the decisions. It starts, stops
+//! and deletes nothing.
+//!
+//! Only the owner's settings change a stored choice. A node that has none, or has missed settings, asks the
+//! control plane. A reply can only select among the nodes on which the settings place the service.
+
+mod alarms;
+mod machine;
+mod view;
+
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use orama_protocol::routes::{SERVING, SETTINGS};
+use orama_protocol::statement::Progress;
+
+use self::view::View;
+use crate::facts::Facts;
+use crate::facts::placement::ServingNodes;
+use crate::state_file::StateFile;
+use crate::{describe, peers};
+
+crate::facts::claim_publisher!(Serving);
+
+/// A node whose file is damaged asks the control plane, as a new node does.
+const FILE: StateFile<ServingNodes> = StateFile {
+    name: "serving.json",
+    limit_bytes: SERVING.reply_limit_bytes,
+    if_damaged: Some(ServingNodes::default),
+};
+/// The pause before the control plane is asked again, or a failed write is repeated. It doubles up to the second.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LAST_PAUSE: Duration = Duration::from_secs(16);
+/// The time that a node gets to fetch the settings that its peers have. A peer's word delays it for no longer.
+const SETTINGS_LIMIT: Duration = Duration::from_secs(60);
+
+/// Closes every service with unshared data to connections, and starts the loop that opens each on one node.
+/// Call it once the settings actor has registered the profiles, and before anything reads [`Facts::serves`].
+pub fn start(facts: &Facts, volume_root: &Path) {
+    let bound = view::bound_services(facts);
+    facts.publish_serving(PUBLISHER, bound.iter().map(|service| (service.clone(), None)).collect());
+    if bound.is_empty() {
+        return facts.publish_serving_record(PUBLISHER, ServingNodes::default());
+    }
+    let (known, root) = (facts.clone(), volume_root.to_owned());
+    facts.tasks().forever("serving", async move || follow(&known, &root, &bound).await);
+}
+
+/// Returns if the file cannot be read, so that the supervisor starts it again.
+async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
+    let (mut node, mut profiles) = (facts.watch(), facts.watch_profiles());
+    let mut machines = facts.watch_machines();
+    if node.wait_for(|node| node.volume_ready).await.is_err() {
+        return;
+    }
+    let Some(stored) = on_volume(volume_root, |root| FILE.read(&root)).await else { return };
+    let mut stored = stored.unwrap_or_default();
+    // After a restart of this loop, the published record may be newer than a file that could not be written.
+    let mut record = facts.serving_record().unwrap_or_else(|| stored.clone());
+    facts.publish_serving_record(PUBLISHER, record.clone());
+    wait_for_settings(facts, bound).await;
+    let (mut unknown_since, mut pause) = (None, FIRST_PAUSE);
+    loop {
+        let mut is_settled = true;
+        if let Some(view) = View::of(facts, bound) {
+            let mut decided = machine::decide(&record, &view, &[]);
+            if decided.is_none() {
+                facts.publish_serving(PUBLISHER, machine::destinations(&record, &view));
+                decided = machine::decide(&record, &view, &ask(&view).await);
+            }
+            is_settled = decided.is_some();
+            record = decided.unwrap_or(record);
+            unknown_since = (!is_settled).then(|| unknown_since.unwrap_or_else(orama_runtime::now));
+            facts.publish_serving_record(PUBLISHER, record.clone());
+            facts.publish_serving(PUBLISHER, machine::destinations(&record, &view));
+            let is_overdue = unknown_since.is_some_and(|it| orama_runtime::elapsed(it) > SETTINGS_LIMIT);
+            for service in bound {
+                let text = alarms::text(service, &record, &view, is_overdue);
+                facts.report_alarm(&format!("copies-{service}"), text);
+            }
+        }
+        // A write that is lost costs nothing, since the node then knows too little and asks again.
+        if record != stored && facts.node().volume_ready {
+            let new = record.clone();
+            match on_volume(volume_root, move |root| FILE.write(&root, &new)).await {
+                Some(()) => stored = record.clone(),
+                None => is_settled = false,
+            }
+        }
+        let due = pause;
+        pause = if is_settled { FIRST_PAUSE } else { LAST_PAUSE.min(2 * pause) };
+        tokio::select! {
+            _ = node.changed() => {}
+            _ = profiles.changed() => {}
+            _ = machines.changed() => {}
+            () = tokio::time::sleep(due), if !is_settled => {}
+        }
+    }
+}
+
+/// Waits while a witness has later settings. While this node was off, the owner may have chosen another copy.
+async fn wait_for_settings(facts: &Facts, bound: &[String]) {
+    let _or_shutdown = facts.watch().wait_for(|node| node.listed).await.map(drop);
+    let began = orama_runtime::now();
+    while let Some(view) = View::of(facts, bound)
+        && orama_runtime::elapsed(began) < SETTINGS_LIMIT
+        && ask(&view).await.iter().any(|reply| reply.revision > view.revision)
+    {
+        tokio::time::sleep(FIRST_PAUSE).await;
+    }
+}
+
+/// Returns the records of the witnesses that answer.
+async fn ask(view: &View) -> Vec<ServingNodes> {
+    join_all(view.witnesses.iter().copied().map(record_of)).await.into_iter().flatten().collect()
+}
+
+async fn record_of(node: Ipv4Addr) -> Option<ServingNodes> {
+    let record = peers::request(node, SERVING).send::<ServingNodes>().await.ok()?;
+    if record.as_ref().is_some_and(|record| !record.services.is_empty()) {
+        return record;
+    }
+    // A node without any choice, as one of an earlier release, still tells which settings it has.
+    let progress = peers::request(node, SETTINGS).send::<Progress>().await.ok()?;
+    Some(ServingNodes { revision: progress.map_or(0, |it| it.sequence), ..ServingNodes::default() })
+}
+
+/// Runs `work` on a blocking thread, and logs its failure.
+async fn on_volume<T: Send + 'static, E: std::error::Error + Send + 'static>(
+    volume_root: &Path,
+    work: impl FnOnce(PathBuf) -> Result<T, E> + Send + 'static,
+) -> Option<T> {
+    let root = volume_root.to_owned();
+    let done = orama_runtime::blocking(move || work(root)).await.map_err(|error| describe(&error));
+    done.and_then(|done| done.map_err(|error| describe(&error)))
+        .inspect_err(|why| tracing::warn!("cannot keep the record of serving nodes: {why}"))
+        .ok()
+}
+
+#[cfg(test)]
+mod tests;

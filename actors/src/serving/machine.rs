@@ -1,0 +1,78 @@
+//! Decides which node serves each service that uses unshared data. Pure. The first rule that applies counts:
+//!
+//! 1. The settings name exactly one node: that one.
+//! 2. This node has a choice, and has seen all settings since: the choice stays, even if its node is gone.
+//! 3. The control plane has a choice: that one.
+//! 4. Nobody has one: the node of the data that the service uses, or else the first, which is the one that
+//!    releases before 0.6 preferred.
+
+use std::collections::BTreeMap;
+
+use super::view::{Spread, View};
+use crate::facts::placement::{Holder, ServingNodes};
+
+/// Whether the node may have missed settings that chose a node, and were replaced by later ones.
+fn has_missed_settings(record: &ServingNodes, view: &View) -> bool {
+    record.revision.saturating_add(1) < view.revision
+}
+
+/// Applies the first two rules.
+pub(super) fn known<'a>(service: &str, record: &'a ServingNodes, view: &'a View) -> Option<&'a Holder> {
+    let kept = record.services.get(service).filter(|_| !has_missed_settings(record, view));
+    view.services[service].chosen.as_ref().or(kept)
+}
+
+/// Returns the new record, or `None` if that takes the `replies` of more witnesses.
+pub(super) fn decide(record: &ServingNodes, view: &View, replies: &[ServingNodes]) -> Option<ServingNodes> {
+    // A witness with later settings knows a placement that this node does not.
+    let mut records = Vec::from_iter(replies.iter().filter(|reply| reply.revision <= view.revision));
+    records.push(record);
+    let has_majority = 2 * records.len() > view.witnesses.len() + 1;
+    let mut services: BTreeMap<String, Holder> = BTreeMap::new();
+    // A service comes before those that follow it.
+    let mut spreads = Vec::from_iter(&view.services);
+    spreads.sort_by_key(|(_, spread)| spread.follows.len());
+    for (name, spread) in spreads {
+        let needs_none = spread.candidates.is_empty() || spread.is_interchangeable;
+        // A service that is away while the owner chooses its data returns to that data.
+        if spread.is_interchangeable && spread.follows.iter().any(|it| view.services[it].chosen.is_some()) {
+            continue;
+        }
+        let holder = match known(name, record, view) {
+            Some(holder) => Some(holder),
+            None if needs_none && !has_missed_settings(record, view) => None,
+            None if !has_majority => return None,
+            None if needs_none => reported(name, &records),
+            None => reported(name, &records).or_else(|| first(spread, &services)),
+        };
+        let entry = holder.map(|holder| (name.clone(), holder.clone()));
+        services.extend(entry);
+    }
+    Some(ServingNodes { revision: view.revision.max(record.revision), services })
+}
+
+/// Returns the most common choice among the records with the latest settings.
+fn reported<'a>(service: &str, records: &[&'a ServingNodes]) -> Option<&'a Holder> {
+    let votes =
+        Vec::from_iter(records.iter().filter_map(|it| Some((it.revision, it.services.get(service)?))));
+    let count = |vote: &(u64, &Holder)| votes.iter().filter(|other| *other == vote).count();
+    // Of equal votes the last is taken, so the reversal prefers the first witness.
+    votes.iter().rev().max_by_key(|vote| (vote.0, count(vote))).map(|(_, holder)| *holder)
+}
+
+fn first<'a>(spread: &'a Spread, decided: &BTreeMap<String, Holder>) -> Option<&'a Holder> {
+    let has_data = |node: &&Holder| spread.follows.iter().any(|owner| decided.get(owner) == Some(node));
+    spread.candidates.iter().find(has_data).or(spread.candidates.first())
+}
+
+/// Returns the node that takes the service's connections.
+pub(super) fn destination<'a>(service: &str, record: &'a ServingNodes, view: &'a View) -> Option<&'a Holder> {
+    known(service, record, view).filter(|holder| view.services[service].candidates.contains(holder))
+}
+
+/// Returns that node's id for each service whose instances are not interchangeable.
+pub(super) fn destinations(record: &ServingNodes, view: &View) -> BTreeMap<String, Option<String>> {
+    let bound = view.services.iter().filter(|(_, spread)| !spread.is_interchangeable);
+    let node_id = |name: &str| destination(name, record, view).map(|holder| holder.node_id.clone());
+    bound.map(|(name, _)| (name.clone(), node_id(name))).collect()
+}

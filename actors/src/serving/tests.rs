@@ -1,0 +1,448 @@
+//! Whole clusters of facts, with the real settings loader. Nodes read each other's record directly; the
+//! scenario `own_data` has the network and the file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use orama_config::settings::{Document, Scope};
+use orama_config::statement::Authority;
+use orama_policy::{Policy, Sets};
+use orama_protocol::node_id;
+use orama_protocol::profiles::ReleaseProfile;
+use orama_volume::vault::Vault;
+use tempfile::TempDir;
+
+use super::*;
+use crate::facts::placement::Holder;
+use crate::facts::publisher::Publisher;
+use crate::facts::{Identity, Machine, Member};
+use crate::settings::{Setup, Shipped};
+use crate::supervise::Link;
+use crate::trials::tests::until;
+
+const FILES: &str = "filesystem.writable = ['/data']\nbackup.format = 'files'\n";
+/// `web` follows the data of `db` through `api`. The settings cannot turn off `log`, since `raft` needs it.
+const PROFILES: [(&str, &[&str]); 8] = [
+    ("db", &[FILES, "landlock.tcp_bind = [5432]"]),
+    ("api", &["after = ['db']"]),
+    ("web", &["after = ['api']\nlandlock.tcp_bind = [8443]"]),
+    ("uploads", &[FILES, "after = ['db']"]),
+    ("static", &[]),
+    ("cache", &["filesystem.writable = ['/cache']"]),
+    ("log", &[FILES]),
+    ("raft", &["after = ['log']\nfilesystem.writable = ['/raft']\ncluster.join = ['--join']"]),
+];
+
+fn address(last: u8) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 0, last)
+}
+
+fn id(last: u8) -> String {
+    node_id(address(last))
+}
+
+struct Node {
+    facts: Facts,
+    settings: Setup,
+    volume: TempDir,
+    key: String,
+    record: ServingNodes,
+    is_off: bool,
+}
+
+#[derive(Default)]
+struct Cluster {
+    nodes: BTreeMap<u8, Node>,
+    workers: BTreeSet<String>,
+    settings: Document,
+    revision: u64,
+    machines_made: u32,
+}
+
+impl Cluster {
+    async fn of(nodes: &[u8]) -> Self {
+        let mut cluster = Self::default();
+        for last in nodes {
+            cluster.join(*last).await;
+        }
+        cluster
+    }
+
+    /// Adds a machine that has neither a record nor the settings.
+    fn add(&mut self, last: u8) {
+        let shipped = PROFILES.map(|(name, rest)| {
+            let head = format!(
+                "version = 1\nname = '{name}'\nbinary = '/a'\nuser.uid = 2001\nseccomp.mode = 'audit'\n"
+            );
+            let text = head + &rest.concat();
+            let policy = Arc::new(Policy::parse(name, &text, &Sets::builtin()).unwrap());
+            Shipped {
+                policy,
+                release: Arc::new(ReleaseProfile { service: name.into(), text, ..Default::default() }),
+            }
+        });
+        let (facts, volume) = (Facts::default(), tempfile::tempdir().unwrap());
+        Vault::at(volume.path()).create().unwrap();
+        facts.set_identity(Identity { node_id: id(last), wg_ip: address(last), first: None });
+        facts.statements().attach(volume.path(), Authority::Gateway);
+        let settings = Setup::new(&facts, &Link::default(), None, &shipped, volume.path());
+        facts.set_volume_ready(true);
+        self.machines_made += 1;
+        let key = format!("key {}", self.machines_made);
+        self.nodes.insert(
+            last,
+            Node { facts, settings, volume, key, record: ServingNodes::default(), is_off: false },
+        );
+    }
+
+    async fn join(&mut self, last: u8) {
+        self.add(last);
+        self.decide();
+        self.send_settings().await;
+    }
+
+    fn leave(&mut self, last: u8) {
+        self.nodes.remove(&last);
+        self.decide();
+    }
+
+    fn node(&mut self, last: u8) -> &mut Node {
+        self.nodes.get_mut(&last).unwrap()
+    }
+
+    /// Does what `orama service enable` or `disable` does with these words.
+    async fn run(&mut self, command: &str) {
+        let words = Vec::from_iter(command.split(' '));
+        let scope = words.get(3).map_or(Scope::Cluster, |node_id| Scope::Node((*node_id).into()));
+        let mut service = self.settings.service(&scope, words[1]);
+        service.run = Some(words[0] == "enable");
+        self.settings = self.settings.clone().with_service(&scope, words[1], &service).unwrap();
+        self.revision += 1;
+        self.send_settings().await;
+    }
+
+    async fn place(&mut self, service: &str, nodes: &[u8]) {
+        for last in nodes {
+            self.run(&format!("enable {service} --node {}", id(*last))).await;
+        }
+        self.run(&format!("disable {service}")).await;
+    }
+
+    /// Runs the commands that change the settings, of the only alarm in the cluster.
+    async fn follow_alarm(&mut self) {
+        let [text] = &self.alarms()[..] else { panic!("{:?}", self.alarms()) };
+        for command in text.split('`').filter_map(|part| part.strip_prefix("orama service ")) {
+            self.run(command).await;
+        }
+        assert_eq!(self.alarms(), [""; 0]);
+    }
+
+    async fn send_settings(&mut self) {
+        for node in
+            self.nodes.values().filter(|node| !node.is_off && node.facts.placement_revision() < self.revision)
+        {
+            let statement = self.settings.draft("ours", self.revision, &[0; 32]).unwrap();
+            node.facts.statements().accept(statement).await.unwrap();
+        }
+        self.decide();
+    }
+
+    fn view(&self, last: u8) -> View {
+        let Node { facts, settings, key, .. } = &self.nodes[&last];
+        let others = || self.nodes.iter().filter(|(other, _)| **other != last);
+        let machine = |(last, node): (&u8, &Node)| {
+            (
+                id(*last),
+                Machine {
+                    public_key: node.key.clone(),
+                    admission: None,
+                    is_leaving: false,
+                    is_dismissed: false,
+                },
+            )
+        };
+        let member =
+            |(last, _): (&u8, _)| Member { wg_ip: address(*last), node_id: id(*last), is_node: true };
+        settings.state.load(facts);
+        facts.edit_machines(|it| {
+            (it.own_key, it.others) = (Some(key.clone()), others().map(machine).collect())
+        });
+        facts.publish_workers(Publisher::for_test(), self.workers.clone());
+        facts.set_members(others().map(member).collect(), BTreeMap::new());
+        facts.set_listed();
+        View::of(facts, &view::bound_services(facts)).unwrap()
+    }
+
+    /// Gives each running node two turns, so that the order of the nodes does not matter.
+    fn decide(&mut self) {
+        let running =
+            Vec::from_iter(self.nodes.iter().filter(|(_, node)| !node.is_off).map(|(last, _)| *last));
+        for last in running.iter().chain(&running) {
+            let view = self.view(*last);
+            let witnesses = view.witnesses.iter().map(|node| &self.nodes[&node.octets()[3]]);
+            let replies =
+                Vec::from_iter(witnesses.filter(|node| !node.is_off).map(|node| node.record.clone()));
+            let node = self.node(*last);
+            let decided = machine::decide(&node.record, &view, &[])
+                .or_else(|| machine::decide(&node.record, &view, &replies));
+            node.record = decided.unwrap_or_else(|| node.record.clone());
+            node.facts.publish_serving(PUBLISHER, machine::destinations(&node.record, &view));
+        }
+    }
+
+    /// Returns the nodes to which this one sends the service's connections.
+    fn reached_from(&self, last: u8, service: &str) -> Vec<u8> {
+        self.nodes
+            .keys()
+            .copied()
+            .filter(|node| self.nodes[&last].facts.serves(&id(*node), service))
+            .collect()
+    }
+
+    #[track_caller]
+    fn reached(&self, service: &str) -> Vec<u8> {
+        let running = self.nodes.iter().filter(|(_, node)| !node.is_off);
+        let mut all = BTreeSet::from_iter(running.map(|(last, _)| self.reached_from(*last, service)));
+        assert_eq!(all.len(), 1, "the nodes disagree on {service}: {all:?}");
+        all.pop_first().unwrap()
+    }
+
+    /// Returns the alarms about `db` and the services that have no data of their own.
+    fn alarms(&self) -> Vec<String> {
+        self.alarms_of(&["db", "api", "web"])
+    }
+
+    fn alarms_of(&self, services: &[&str]) -> Vec<String> {
+        let of_node = |(last, node): (&u8, &Node)| {
+            let view = self.view(*last);
+            Vec::from_iter(services.iter().filter_map(|name| alarms::text(name, &node.record, &view, true)))
+        };
+        self.nodes.iter().filter(|(_, node)| !node.is_off).flat_map(of_node).collect()
+    }
+}
+
+#[actix::test]
+async fn only_unshared_data_and_what_comes_after_it_stay_on_one_node() {
+    let cluster = Cluster::of(&[1, 2, 3]).await;
+    for service in ["db", "api", "web", "log"] {
+        assert_eq!(cluster.reached(service), [1], "{service}");
+    }
+    for service in ["static", "cache", "raft"] {
+        assert_eq!(cluster.reached(service), [1, 2, 3], "{service}");
+    }
+}
+
+#[actix::test]
+async fn an_updated_cluster_keeps_its_first_node_and_is_told_of_its_copies() {
+    let mut cluster = Cluster::default();
+    [2, 3, 4].into_iter().for_each(|last| cluster.add(last));
+    cluster.node(4).is_off = true;
+    cluster.decide();
+    assert_eq!(cluster.reached("web"), [2]);
+    let told = format!("on {}, {}, {}; connections go only to {};", id(2), id(3), id(4), id(2));
+    assert!(cluster.alarms()[0].contains(&told), "{:?}", cluster.alarms());
+    cluster.follow_alarm().await;
+    assert_eq!((cluster.reached("db"), cluster.reached("web")), (vec![2], vec![2]));
+}
+
+#[actix::test]
+async fn neither_a_lower_address_nor_a_role_nor_a_wider_placement_moves_connections() {
+    let mut cluster = Cluster::of(&[2, 3]).await;
+    cluster.join(1).await;
+    assert_eq!(cluster.reached("web"), [2]);
+    cluster.place("db", &[3]).await;
+    cluster.run("enable db").await;
+    assert_eq!((cluster.reached("db"), cluster.reached("web")), (vec![3], vec![3]));
+    cluster.workers.insert(id(3));
+    cluster.decide();
+    assert_eq!(cluster.reached("db"), [3]);
+}
+
+#[actix::test]
+async fn connections_are_closed_when_their_node_goes_until_the_owner_chooses_another() {
+    for event in ["leave", "same address", "demote", "disable"] {
+        for placed in [&[][..], &[1, 2]] {
+            let mut cluster = Cluster::of(&[1, 2]).await;
+            if !placed.is_empty() {
+                cluster.place("db", placed).await;
+            }
+            match (event, placed.is_empty()) {
+                ("leave", _) => cluster.leave(1),
+                ("same address", _) => cluster.join(1).await,
+                ("demote", true) => drop(cluster.workers.insert(id(1))),
+                ("disable", true) => cluster.run(&format!("disable db --node {}", id(1))).await,
+                // A named node keeps the service as a worker, and disabling one of two names the other.
+                _ => continue,
+            }
+            cluster.decide();
+            assert_eq!(
+                (cluster.reached("db"), cluster.reached("web")),
+                (vec![], vec![]),
+                "{event} {placed:?}"
+            );
+            assert!(cluster.alarms()[0].contains("connections to db are closed"), "{event} {placed:?}");
+            cluster.follow_alarm().await;
+            assert_eq!(cluster.reached("db").len(), 1, "{event} {placed:?}");
+            assert_eq!(cluster.reached("db"), cluster.reached("web"), "{event} {placed:?}");
+        }
+    }
+}
+
+#[actix::test]
+async fn a_node_that_missed_a_choice_refuses_until_it_has_asked() {
+    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    cluster.node(1).is_off = true;
+    cluster.place("db", &[3]).await;
+    cluster.run("enable db").await;
+    (1..=3).for_each(|last| cluster.node(last).is_off = last != 1);
+    cluster.send_settings().await;
+    assert_eq!(cluster.reached("db"), [0; 0]);
+    assert!(cluster.alarms()[0].contains("cannot ask a majority"));
+    cluster.node(2).is_off = false;
+    cluster.decide();
+    assert_eq!(cluster.reached("web"), [3]);
+}
+
+#[actix::test]
+async fn a_new_node_chooses_nothing_before_it_has_the_settings() {
+    let mut cluster = Cluster::of(&[2, 3]).await;
+    cluster.place("db", &[3]).await;
+    cluster.add(1);
+    cluster.decide();
+    assert_eq!(cluster.reached_from(1, "db"), [0; 0]);
+    cluster.send_settings().await;
+    assert_eq!(cluster.reached("web"), [3]);
+}
+
+#[actix::test]
+async fn a_service_beside_another_copy_is_named_and_one_beside_none_fails_over() {
+    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    cluster.place("web", &[3]).await;
+    assert_eq!((cluster.reached("db"), cluster.reached("web")), (vec![1], vec![3]));
+    assert!(cluster.alarms()[0].contains(&format!("but web uses the copy on {}", id(3))));
+    cluster.place("db", &[1]).await;
+    cluster.place("web", &[2]).await;
+    assert_eq!(cluster.reached("web"), [2, 3]);
+}
+
+#[actix::test]
+async fn placing_the_data_that_a_service_follows_does_not_move_its_own() {
+    let mut cluster = Cluster::of(&[1, 2]).await;
+    cluster.place("db", &[2]).await;
+    assert_eq!(cluster.reached("uploads"), [1]);
+    assert!(cluster.alarms_of(&["uploads"])[0].contains("separate copies"));
+}
+
+#[actix::test]
+async fn a_service_that_was_disabled_returns_to_the_data_that_was_chosen_meanwhile() {
+    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    cluster.run("disable web").await;
+    cluster.place("db", &[3]).await;
+    cluster.run("enable db").await;
+    cluster.run("enable web").await;
+    assert_eq!(cluster.reached("web"), [3]);
+}
+
+#[actix::test]
+async fn a_service_that_cannot_be_turned_off_also_waits_for_the_owners_choice() {
+    let mut cluster = Cluster::of(&[2, 3]).await;
+    cluster.join(1).await;
+    assert_eq!(cluster.reached("log"), [2]);
+    cluster.leave(2);
+    assert_eq!(cluster.reached("log"), [0; 0]);
+    let step = format!("enable log --node {}", id(1));
+    assert!(cluster.alarms_of(&["log"])[0].ends_with(&format!("run `orama service {step}`")));
+    cluster.run(&step).await;
+    assert_eq!((cluster.reached("log"), cluster.alarms_of(&["log"])), (vec![1], vec![]));
+}
+
+#[actix::test]
+async fn the_departure_of_the_only_node_raises_an_alarm_and_turning_the_service_off_does_not() {
+    let mut cluster = Cluster::of(&[1, 2]).await;
+    cluster.run("disable db").await;
+    assert_eq!(cluster.alarms(), [""; 0]);
+    cluster.place("db", &[2]).await;
+    cluster.leave(2);
+    assert!(cluster.alarms()[0].contains("db runs on no node"));
+    cluster.follow_alarm().await;
+    assert_eq!(cluster.reached("web"), [1]);
+}
+
+#[actix::test]
+async fn a_lying_witness_changes_no_stored_choice_and_is_outvoted_at_a_new_node() {
+    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    let liar = Holder { node_id: id(1), public_key: cluster.node(1).key.clone() };
+    cluster.place("db", &[2]).await;
+    cluster.run("enable db").await;
+    for (newcomer, revision) in [(4, cluster.revision), (5, u64::MAX)] {
+        cluster.node(1).record =
+            ServingNodes { revision, services: [("db".to_owned(), liar.clone())].into() };
+        cluster.join(newcomer).await;
+        for last in 2..=newcomer {
+            assert_eq!(cluster.reached_from(last, "db"), [2], "node {last}");
+        }
+    }
+}
+
+/// Seeded runs of every operation that names no single node, with nodes off in between.
+#[actix::test]
+async fn nothing_but_the_owners_choice_moves_connections() {
+    for seed in 0..8_u64 {
+        let mut state = seed;
+        let mut random = |below: u8| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (state >> 33) as u8 % below
+        };
+        let mut cluster = Cluster::of(&[3, 2, 4]).await;
+        let key = cluster.node(3).key.clone();
+        for step in 0..12 {
+            let last = 1 + random(5);
+            match (random(6), cluster.nodes.contains_key(&last)) {
+                // An enrollment needs a quorum.
+                (_, false) => {
+                    cluster.nodes.values_mut().for_each(|node| node.is_off = false);
+                    cluster.workers.remove(&id(last));
+                    cluster.send_settings().await;
+                    cluster.join(last).await;
+                }
+                (0, true) if last != 2 => cluster.leave(last),
+                (1, true) if last != 2 => drop(cluster.workers.insert(id(last))),
+                (2, true) => cluster.node(last).is_off ^= true,
+                (3, true) => cluster.run(&format!("disable db --node {}", id(last))).await,
+                (_, true) => cluster.run(&format!("enable db --node {}", id(last))).await,
+            }
+            cluster.send_settings().await;
+            for (from, _) in cluster.nodes.iter().filter(|(_, node)| !node.is_off) {
+                let reached = cluster.reached_from(*from, "db");
+                assert!(reached.iter().all(|it| cluster.nodes[it].key == key), "seed {seed}, step {step}");
+            }
+        }
+    }
+}
+
+#[actix::test]
+async fn the_loop_stores_its_choice_keeps_to_a_stored_one_and_survives_a_failed_write() {
+    let mut cluster = Cluster::default();
+    cluster.add(1);
+    drop(cluster.view(1));
+    let Node { facts, volume, key, .. } = &cluster.nodes[&1];
+    let holder = |key: &str| Holder { node_id: id(1), public_key: key.into() };
+    let stored =
+        ServingNodes { revision: 0, services: [("web".to_owned(), holder("an earlier machine"))].into() };
+    FILE.write(volume.path(), &stored).unwrap();
+    // The loop reads the file while the members are unknown, and can then not replace it.
+    facts.edit_machines(|machines| machines.own_key = None);
+    start(facts, volume.path());
+    assert!(!facts.serves(&id(1), "db") && facts.serves(&id(1), "static"));
+    until("the stored record", || facts.serving_record().is_some()).await;
+    let (folder, away) = (volume.path().join("agent"), volume.path().join("away"));
+    std::fs::rename(&folder, &away).unwrap();
+    facts.edit_machines(|machines| machines.own_key = Some(key.clone()));
+    until("a serving node", || facts.serves(&id(1), "db")).await;
+    assert!(!facts.serves(&id(1), "web"));
+    assert_eq!(Vec::from_iter(facts.alarms().into_iter().map(|alarm| alarm.name)), ["copies-web"]);
+    std::fs::rename(away, folder).unwrap();
+    until("the file", || FILE.read(volume.path()).unwrap().unwrap().services.get("db") == Some(&holder(key)))
+        .await;
+}

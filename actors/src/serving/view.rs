@@ -1,0 +1,98 @@
+//! Where the services that use unshared data run, as this node knows it from the release, the settings and the
+//! member list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+use crate::facts::Facts;
+use crate::facts::placement::{Assignment, Holder};
+
+/// How many control-plane nodes are asked. A cluster has as many voters.
+const WITNESSES: usize = orama_protocol::peers::VOTERS;
+
+pub(super) struct View {
+    pub own_id: String,
+    /// The sequence number of the settings.
+    pub revision: u64,
+    /// All nodes, in the order of [`Facts::nodes_in_order`].
+    pub nodes: Vec<Holder>,
+    pub services: BTreeMap<String, Spread>,
+    /// The other control-plane nodes that this node asks when it lacks a choice.
+    pub witnesses: Vec<Ipv4Addr>,
+}
+
+/// Where one service runs.
+pub(super) struct Spread {
+    pub has_own_data: bool,
+    /// The services with unshared data that it comes after.
+    pub follows: Vec<String>,
+    /// Whether it has no data of its own, and runs beside none that it follows. It then fails over.
+    pub is_interchangeable: bool,
+    /// The nodes that run it. Without data of its own, only those that also run what it follows.
+    pub candidates: Vec<Holder>,
+    /// The candidate that the settings name as the only one. Membership alone never makes a node the only one.
+    pub chosen: Option<Holder>,
+    pub assignment: Assignment,
+    pub has_ports: bool,
+}
+
+/// Returns the services that have unshared data, or come after one that has.
+pub(super) fn bound_services(facts: &Facts) -> Vec<String> {
+    facts.profiles_in_use().into_keys().filter(|service| !data_of(facts, service).is_empty()).collect()
+}
+
+/// Returns the services with unshared data among `service` and all that it comes after, directly or not. A
+/// service that replicates itself gives the same answers on every node, whatever it comes after.
+fn data_of(facts: &Facts, service: &str) -> Vec<String> {
+    let (mut waiting, mut seen, mut data) = (vec![service.to_owned()], BTreeSet::new(), Vec::new());
+    while let Some(name) = waiting.pop() {
+        let Some(policy) = facts.policy(&name).filter(|_| seen.insert(name.clone())) else { continue };
+        waiting.extend(policy.after.iter().filter(|_| !policy.is_replicated()).cloned());
+        data.extend(policy.has_unshared_data().then_some(name));
+    }
+    data
+}
+
+impl View {
+    /// Returns `None` until the node has loaded its settings and knows the members.
+    pub fn of(facts: &Facts, bound: &[String]) -> Option<Self> {
+        let node = facts.node();
+        let own_id = node.identity.filter(|_| node.volume_ready && node.listed)?.node_id;
+        let nodes = facts.nodes_in_order();
+        let holder = |(node_id, _): &(String, Ipv4Addr)| {
+            let machines = facts.machines();
+            let key = if *node_id == own_id { machines.own_key.clone() } else { machines.key_of(node_id) };
+            Some(Holder { node_id: node_id.clone(), public_key: key? })
+        };
+        let holders = Vec::from_iter(nodes.iter().filter_map(holder));
+        let services = bound.iter().map(|name| (name.clone(), Spread::of(facts, name, &holders))).collect();
+        let witnesses = nodes.iter().filter(|(node_id, _)| *node_id != own_id && !facts.is_worker(node_id));
+        let witnesses = witnesses.take(WITNESSES).map(|(_, address)| *address).collect();
+        Some(Self { own_id, revision: facts.placement_revision(), nodes: holders, services, witnesses })
+    }
+}
+
+impl Spread {
+    fn of(facts: &Facts, service: &str, nodes: &[Holder]) -> Self {
+        let mut candidates =
+            Vec::from_iter(nodes.iter().filter(|it| facts.runs_on(&it.node_id, service)).cloned());
+        let (own, follows): (Vec<_>, _) = data_of(facts, service).into_iter().partition(|it| it == service);
+        let (has_own_data, assignment) = (!own.is_empty(), facts.assignment_of(service));
+        let mut named = Vec::from_iter(assignment.only.clone());
+        let mut is_interchangeable = !has_own_data;
+        // A service's own data decides alone, so that placing another service never moves its connections.
+        for owner in follows.iter().filter(|_| !has_own_data) {
+            let is_beside = |node: &Holder| facts.runs_on(&node.node_id, owner);
+            // A service that runs beside no copy can only reach one by the mesh name.
+            if candidates.iter().any(is_beside) {
+                candidates.retain(is_beside);
+                named.extend(facts.assignment_of(owner).only);
+                is_interchangeable = false;
+            }
+        }
+        let only = named.into_iter().reduce(|one, other| &one & &other).filter(|named| named.len() == 1);
+        let chosen = only.and_then(|only| candidates.iter().find(|it| only.contains(&it.node_id)).cloned());
+        let has_ports = facts.policy(service).is_some_and(|policy| !policy.client_ports().is_empty());
+        Self { has_own_data, follows, is_interchangeable, candidates, chosen, assignment, has_ports }
+    }
+}
