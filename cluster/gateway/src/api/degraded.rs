@@ -65,7 +65,7 @@ const WRITES: &[&str] = &[COMMAND_PATH, "/page/sign-in", "/page/sign-out"];
 /// Longest body that is held for the next leader. Its credential is not checked yet, and 512 connections may each hold one.
 const HELD_LIMIT_BYTES: usize = 64 * 1024;
 /// How long the leader lets a read wait for the registry: longer than most elections.
-const READ_PATIENCE: Duration = Duration::from_secs(4);
+const READ_PATIENCE: Duration = Duration::from_secs(6);
 
 /// Application data of a gateway that keeps a standby.
 pub struct Fallback {

@@ -7,7 +7,7 @@ use orama_protocol::gateway::{NO_QUORUM, Problem};
 
 use crate::clients::sql::SqlError;
 
-/// In every 503. An election takes 1 to 4 s.
+/// In every 503. An election takes 3 to 5 s.
 const RETRY_AFTER_SECONDS: u32 = 1;
 
 /// The body of every failed request: problem details (RFC 9457).
