@@ -34,7 +34,7 @@ pub fn run(arguments: &Arguments) -> Result<bool, Error> {
     busy();
     let mut missed = Vec::new();
     println!("{:<58} {:>8} {:>8} {:>8}", "", "least", "median", "most");
-    for (name, port) in [("nginx", 8080), ("postgres", 5432)] {
+    for (name, port) in [("nginx", 8083), ("postgres", 5432)] {
         let scratch = tempfile::tempdir_in("/var/tmp")?;
         let start = |folder| Server::confined(arguments, name, port, scratch.path().join(folder));
         let (inside, outside) = (start("inside")?, start("outside")?.unconfined(arguments)?);
