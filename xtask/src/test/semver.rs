@@ -1,6 +1,8 @@
 //! The row `semver`: cargo-semver-checks compares each library of the previous release with today's, as for a minor release.
 //! By default it would skip unpublished crates, and resolve and compile the dependencies again for each of the others. So it
-//! gets rustdoc's JSON from one locked build of each tree.
+//! gets rustdoc's JSON from one locked build of each tree. Before that, `extensible` checks the new types.
+
+mod extensible;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +13,10 @@ use xtask::workspace::{Workspace, cargo};
 
 use crate::audit::{cannot, pinned};
 
-const BASELINE: &str = "2e3dde62";
+/// The commit of release 0.5.
+pub(super) const BASELINE: &str = "e0ec6ca5";
+/// The scenarios' harness and the simulation's driver, whose libraries may change freely.
+const TEST_CODE: [&str; 2] = ["qemu-tests", "orama-sim"];
 /// Released items that have moved to another crate, by the path of their former definition. cargo-semver-checks
 /// sees one crate at a time: it calls them missing at first, and ignores them once the baseline re-exports them
 /// too. So they are only required to be re-exported.
@@ -29,11 +34,13 @@ const RUSTDOC_FLAGS: &str = "-Zunstable-options --output-format=json --document-
 type Run<'a> = dyn FnMut(Command) -> Result<(), String> + 'a;
 
 pub fn check(workspace: &Workspace, run: &mut Run<'_>) -> Result<(), String> {
-    let (program, folder) = (pinned::SEMVER_CHECKS.ensure(workspace)?, workspace.target.join("semver"));
+    extensible::check(&workspace.root, &TEST_CODE)?;
+    let folder = workspace.target.join("semver");
     let source = folder.join(BASELINE).join("source");
     workspace.export(BASELINE, &source).map_err(|error| {
         format!("cannot export {BASELINE}: {error}; in a shallow clone, run `git fetch --unshallow`")
     })?;
+    let program = pinned::SEMVER_CHECKS.ensure(workspace)?;
     let old = document(&source, &folder, BASELINE, run)?;
     let new = document(&workspace.root, &folder, "current", run)?;
     let mut results = Vec::new();
@@ -82,8 +89,7 @@ fn document(source: &Path, folder: &Path, tree: &str, run: &mut Run<'_>) -> Resu
         "--no-deps",
         "--all-features",
     ]);
-    // The scenarios' harness and the simulation's driver are test code.
-    command.args(["--exclude", "qemu-tests", "--exclude", "orama-sim"]);
+    command.args(TEST_CODE.iter().flat_map(|name| ["--exclude", name]));
     // The trees' profiles differ least for releases.
     command.args(["--release", "--config=profile.release.opt-level=0"]);
     command.arg("--config=profile.release.package.zstd-sys.opt-level=0");
