@@ -38,8 +38,10 @@ static NEW: LazyLock<PathBuf> = LazyLock::new(|| {
     let module = Path::new(ROOT).join("services/rqlite");
     program::built(&module, PACKAGE, OPTIONS, Path::new(TEMPORARY).join("rqlited"))
 });
-/// The latest release, which applies strict entries.
+/// The latest release.
 static PREVIOUS: LazyLock<PathBuf> = LazyLock::new(|| released(releases::PREVIOUS));
+/// Release 0.4, the first that applies strict entries, and the last that does not detect forks.
+static FIRST_STRICT: LazyLock<PathBuf> = LazyLock::new(|| released(releases::V0_4));
 /// Release 0.3, which has neither sessions nor strict entries.
 static OLD: LazyLock<PathBuf> = LazyLock::new(|| released(releases::V0_3));
 /// The oldest release, whose replicas each use their own clock and random numbers.
@@ -153,9 +155,10 @@ async fn a_mixed_cluster_agrees_whichever_release_leads() {
 }
 
 #[actix_rt::test]
-async fn strict_entries_are_shared_with_the_previous_release_and_replayed_by_either() {
+async fn strict_entries_are_shared_with_earlier_releases_and_replayed_by_either() {
     let cluster = started(181, &[]).await;
-    for [leader, follower] in [[&**NEW, &**PREVIOUS], [&**PREVIOUS, &**NEW]] {
+    let pairs = [&**FIRST_STRICT, &**PREVIOUS].into_iter().flat_map(|old| [[&**NEW, old], [old, &**NEW]]);
+    for [leader, follower] in pairs {
         start_empty(&cluster, &[leader, follower]).await;
         for section in sections() {
             check(&cluster, 2, section).await;
@@ -203,7 +206,7 @@ async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Gram
 #[actix_rt::test]
 async fn three_voters_agree_through_a_rolling_update_and_its_rollback() {
     let cluster = started(169, &[]).await;
-    for old in [&**OLD, &**PREVIOUS] {
+    for old in [&**OLD, &**FIRST_STRICT, &**PREVIOUS] {
         let mut grammar = grammar::Grammar::new(3);
         start_empty(&cluster, &[old]).await;
         cluster.set_members(&[1, 2, 3]);

@@ -176,22 +176,3 @@ async fn too_many_aggregate_terms_are_an_error() {
     let sql = format!("SELECT count(*) IN ({}) FROM {}", terms.join(","), tables.join(","));
     check(&cluster, 1, &format!("query {} => !too many aggregate terms", json!([sql]))).await;
 }
-
-/// The log holds the requests of `rqlite/requests.txt`, whose outcomes depend on their strict stamps and
-/// random seeds.
-#[actix_rt::test]
-async fn the_strict_entries_and_the_snapshot_of_release_0_4_give_the_same_rows() {
-    let (cluster, release) = (rqlite::cluster(158), orama_testing::releases::V0_4);
-    let data = cluster.volume(1).join("rqlite");
-    cluster.set_members(&[1]);
-    for files in [&["raft.db"][..], &["raft.db", "rsnapshots"]] {
-        std::fs::create_dir(&data).unwrap();
-        for name in files {
-            release.copy(&format!("rqlite/{name}"), &data.join(name));
-        }
-        Node(&cluster, 1).start(&[]).await;
-        check(&cluster, 1, &release.text("expected/rqlite.txt")).await;
-        cluster.cut(1);
-        std::fs::remove_dir_all(&data).unwrap();
-    }
-}
