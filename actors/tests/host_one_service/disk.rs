@@ -34,9 +34,18 @@ impl<'a> Disk<'a> {
     /// Creates a disk and mounts it in the cluster's namespace. The loop device is detached when the mount is
     /// no longer used.
     pub fn new(cluster: &'a Cluster, node: u8) -> Self {
+        Self::reserving("0", cluster, node)
+    }
+
+    /// Creates a disk of which root alone may use the last 1 %.
+    pub fn as_on_a_node(cluster: &'a Cluster, node: u8) -> Self {
+        Self::reserving("1", cluster, node)
+    }
+
+    fn reserving(percent: &str, cluster: &'a Cluster, node: u8) -> Self {
         let image = NamedTempFile::new_in(TEMPORARY).unwrap();
         image.as_file().set_len(SIZE_BYTES).unwrap();
-        run(Command::new("/sbin/mkfs.ext4").args(["-q", "-b", "4096", "-m", "0"]).arg(image.path()));
+        run(Command::new("/sbin/mkfs.ext4").args(["-q", "-b", "4096", "-m", percent]).arg(image.path()));
         let disk = Self { cluster, node, image, mount_point: cluster.volume(node) };
         disk.mount();
         disk
@@ -77,8 +86,11 @@ impl<'a> Disk<'a> {
         // Sync first, since deleted files and delayed allocations free their blocks only at the next commit.
         self.sync();
         let mut filler = File::create(self.mount_point.join("filler")).unwrap();
-        let error = std::iter::repeat_with(|| filler.write_all(&[0; 1 << 16])).find_map(Result::err).unwrap();
-        assert_eq!(error.kind(), ErrorKind::StorageFull);
+        for bytes in [1 << 16, 4096] {
+            let error = std::iter::repeat_with(|| filler.write_all(&vec![0; bytes])).find_map(Result::err);
+            assert_eq!(error.unwrap().kind(), ErrorKind::StorageFull);
+            self.sync();
+        }
         filler.set_len(filler.metadata().unwrap().len() - free_bytes).unwrap();
         self.sync();
     }

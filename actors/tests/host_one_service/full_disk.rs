@@ -47,8 +47,8 @@ async fn a_replica_misses_nothing_that_was_written_while_its_disk_was_full() {
     }
 }
 
-/// The first snapshot fails while it copies the WAL. The second has more room, and fails while it
-/// checkpoints.
+/// The first snapshot fails while it checkpoints. The second has room for its increment, but not to apply
+/// that.
 #[actix_rt::test]
 async fn a_snapshot_that_runs_out_of_room_loses_nothing() {
     let cluster = rqlite::cluster(41);
