@@ -15,8 +15,10 @@ use crate::coverage::Kind;
 use crate::trace::Trace;
 
 /// A leader steps down after this long without a majority.
-const LEASE: Duration = Duration::from_millis(500);
-/// A follower forgets its leader after one to three times this.
+const LEASE: Duration = Duration::from_millis(2500);
+/// A follower forgets its leader after this and up to one heartbeat timeout, as in lease.patch.
+const SILENCE_MS: u64 = 3000;
+/// A replica without a leader campaigns after one to two times this.
 const HEARTBEAT_TIMEOUT_MS: u64 = 1000;
 /// The longest that a replica with a full disk lives on its reserve.
 const RESERVE_LASTS_MS: u64 = 30_000;
@@ -237,7 +239,8 @@ impl State {
     }
 
     pub fn restart_timer(&mut self, key: Key) {
-        let wait = HEARTBEAT_TIMEOUT_MS + self.sim.random(2 * HEARTBEAT_TIMEOUT_MS);
+        let least = if self.replicas[&key].leader.is_some() { SILENCE_MS } else { HEARTBEAT_TIMEOUT_MS };
+        let wait = least + self.sim.random(HEARTBEAT_TIMEOUT_MS);
         self.replica(key).election_at = self.sim.now() + Duration::from_millis(wait);
     }
 
@@ -399,9 +402,10 @@ impl State {
 
     fn follow(&mut self, key: Key, leader: &Options, theirs: Stored) {
         let (own, now) = (self.disk(key), self.sim.now());
-        self.step_down(key);
         let replica = self.replica(key);
-        (replica.leader, replica.heard) = (Some((leader.id.clone(), leader.raft)), Some(now));
+        (replica.leads, replica.leader, replica.heard) =
+            (false, Some((leader.id.clone(), leader.raft)), Some(now));
+        self.restart_timer(key);
         self.disk_mut(key).term = theirs.term;
         if own.last != theirs.last {
             self.store(key, theirs.last);
