@@ -83,7 +83,7 @@ fn main() -> ExitCode {
         Command::Up(arguments) => up::up(&arguments).map(|()| true),
         Command::Down(place) => up::down(&place).map(|()| true),
         Command::Demo(arguments) => run_demo(&arguments),
-        Command::Test(arguments) => test::run(&arguments).map_err(Into::into),
+        Command::Test(arguments) => run_tests(&arguments),
         Command::Chaos(arguments) => chaos::run(&arguments).map_err(Into::into),
         Command::Sim(forwarded) => run_sim(&forwarded.arguments),
         Command::Image(forwarded) => build_image(&forwarded.arguments),
@@ -102,6 +102,16 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn run_tests(arguments: &test::Arguments) -> Outcome {
+    const INCREMENTAL: &str = "CARGO_INCREMENTAL";
+    if arguments.is_incremental() && std::env::var_os(INCREMENTAL).is_none() {
+        // Every cargo that the run starts must agree, also through other programs, or our crates compile twice.
+        let mut again = process::Command::new(std::env::current_exe()?);
+        return become_program(again.args(std::env::args_os().skip(1)).env(INCREMENTAL, "1"));
+    }
+    Ok(test::run(arguments)?)
 }
 
 fn run_demo(arguments: &demo::Arguments) -> Outcome {

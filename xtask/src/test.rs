@@ -1,9 +1,12 @@
 //! `cargo xtask test`: the command line and the order of a run. It ends with a table, the rows that did not run, and the line
 //! `N passed, N failed`. A tier that cannot run counts as failed; nothing is skipped silently, and nothing is retried.
 
+mod builds;
 mod expected;
 mod libtest;
+mod modules;
 mod planned;
+mod prose;
 mod record;
 pub mod scenarios;
 mod selection;
@@ -16,13 +19,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use xtask::images;
 use xtask::setup::{self, SetupError};
 use xtask::workspace::{Workspace, WorkspaceError};
+use xtask::{host, images};
 
 use expected::Level;
 use planned::Planned;
-use record::{Pass, Record, Tree};
+use prose::Pages;
+use record::{Files, Pass, Record};
 use selection::{Context, RELEASE_KEY, Selection};
 
 /// How many of the slowest rows are named.
@@ -47,6 +51,7 @@ pub struct Arguments {
     #[arg(long = "for", value_name = "TIME", value_parser = budget, conflicts_with = "only")]
     budget: Option<Duration>,
     /// Only the rows of this name (or names, with commas), of any level; else those with this in their name; else such unit tests.
+    /// HOST_ROW::PART selects tests of one host row. Compiles only what they need, incrementally outside CI.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
 }
@@ -54,6 +59,11 @@ pub struct Arguments {
 impl Arguments {
     fn is_full(&self) -> bool {
         self.full || (self.budget.is_some() && !self.ci)
+    }
+
+    /// Whether this run is part of editing, for which incremental compilation is worth its slower first build.
+    pub fn is_incremental(&self) -> bool {
+        self.only.is_some() && !self.full && !host::unattended()
     }
 }
 
@@ -280,9 +290,14 @@ pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
     let deadline = arguments.budget.map(|budget| Instant::now() + budget);
     let workspace = Workspace::find()?;
     let path = workspace.target.join(record::FILE);
-    let context =
-        Context { record: Record::load(&path), tree: Tree::of(&workspace.root), processors: processors() };
-    let selection = Selection::new(planned::all(&workspace)?, arguments, &context);
+    let context = Context {
+        record: Record::load(&path),
+        files: Files::of(&workspace.root),
+        processors: processors(),
+        cached: builds::cached(&workspace),
+        has_history: builds::has_history(&workspace),
+    };
+    let mut selection = Selection::new(planned::all(&workspace)?, arguments, &context);
     if !selection.expired.is_empty() {
         println!("every row has passed on this tree: starting over");
         Record::update(&path, |record| selection.expired.iter().for_each(|key| record.expire(key)));
@@ -291,7 +306,10 @@ pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
     setup::ensure_needs(&Vec::from_iter(selection.rows.iter().flat_map(Planned::needs).copied()))?;
 
     // After an edit during the run, it is not known which tree was tested.
-    let pass = || Pass::now(context.tree.filter(|tree| Tree::of(&workspace.root) == Some(*tree)));
+    let pass = |pages: &Pages| {
+        let now = Files::of(&workspace.root).map(|files| files.tree(pages));
+        Pass::now(now.filter(|_| now == context.tree(pages)))
+    };
     let (mut report, full) = (Report::default(), arguments.is_full());
     let mut pace = side_by_side::Pace::default();
     for mut rows in selection.stages(arguments) {
@@ -299,23 +317,24 @@ pub fn run(arguments: &Arguments) -> Result<bool, TestError> {
         let deadline = deadline.filter(|_| full || rows[0].expected().level == Level::Rotating);
         if let Some(left) = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now())) {
             if arguments.ci {
-                rows = context.fill(rows, left);
+                (rows, selection.too_long) = context.fill(rows, left);
+                selection.rows.retain(|row| !selection.too_long.contains(row));
             }
-            if rows.is_empty() || (full && context.release_build(&rows) >= left) {
+            if rows.is_empty() || context.build_time(&rows, full) >= left {
                 continue;
             }
         }
-        let wanted = planned::wanted(&rows, full)?;
+        let wanted = planned::wanted(&rows, full);
         let Some(prepared) = tiers::prepare(&workspace, &rows, &wanted, full, &mut report) else { break };
         if wanted.optimised && prepared.built.is_some() {
-            Record::update(&path, |record| record.set(RELEASE_KEY, Some(pass())));
+            Record::update(&path, |record| record.set(RELEASE_KEY, Some(pass(&Pages::default()))));
         }
         let jobs = rows.iter().filter_map(|row| prepared.job(row)).collect();
         side_by_side::run(jobs, context.processors, &mut pace, deadline, |row| {
             let passed = row.count.failed == 0;
             if let Some(planned) = rows.iter().find(|planned| row.is(planned)) {
                 Record::update(&path, |record| {
-                    record.set(&planned.key_of_run(full), passed.then(pass));
+                    record.set(&planned.key_of_run(full), passed.then(|| pass(&planned.pages)));
                     if !passed {
                         record.set(&planned.key(), None);
                     }
@@ -358,6 +377,7 @@ fn conclude(mut report: Report, selection: Selection, arguments: &Arguments) -> 
         ("left to --ci", to_ci),
         ("left to --full", to_full),
         ("too long for this --for", selection.too_long),
+        ("not run without `git fetch --unshallow`", selection.without_history),
     ])
 }
 

@@ -21,14 +21,20 @@ pub const GOVULNCHECK: Tool =
     Tool { name: "govulncheck", version: "v1.11.0", go_package: Some("golang.org/x/vuln/cmd/govulncheck") };
 
 impl Tool {
-    /// The path of its program.
+    /// The path of its program, if this machine has it.
+    pub fn find(&self, workspace: &Workspace) -> Option<PathBuf> {
+        let (own, path) = (workspace.target.join("tools/bin"), std::env::var_os("PATH").unwrap_or_default());
+        let mut programs = std::env::split_paths(&path).chain([own]).map(|folder| folder.join(self.name));
+        programs.find(|program| program.is_file() && self.is(program))
+    }
+
+    /// The path of its program, which is compiled if need be.
     pub fn ensure(&self, workspace: &Workspace) -> Result<PathBuf, String> {
-        let (Self { name, version, go_package }, root) = (self, workspace.target.join("tools"));
-        let (own, path) = (root.join("bin"), std::env::var_os("PATH").unwrap_or_default());
-        let mut programs = std::env::split_paths(&path).chain([own.clone()]).map(|folder| folder.join(name));
-        if let Some(program) = programs.find(|program| program.is_file() && self.is(program)) {
+        if let Some(program) = self.find(workspace) {
             return Ok(program);
         }
+        let (Self { name, version, go_package }, root) = (self, workspace.target.join("tools"));
+        let own = root.join("bin");
         let (mut install, line) = match go_package {
             Some(package) => (Command::new("go"), format!("go install {package}@{version}")),
             None => (cargo(), format!("cargo install --locked {name}@{version}")),

@@ -40,6 +40,8 @@ pub struct Expected {
     /// Has deadlines that a busy neighbour could make it miss.
     #[serde(default)]
     pub sensitive: bool,
+    /// How many tests of a host row run at once, if they are isolated and mostly wait. By default one does.
+    pub at_once: Option<usize>,
     /// Parts of the names of the tests that this row takes from the unit executables.
     #[serde(default)]
     pub tests: Vec<String>,
@@ -131,10 +133,23 @@ mod tests {
     }
 
     #[test]
+    fn a_vm_row_that_repeats_a_process_row_says_what_only_a_vm_shows() {
+        let (_, vm) = include_str!("expected.toml").split_once("\n[vm]\n").unwrap();
+        for (above, line) in vm.lines().zip(vm.lines().skip(1)) {
+            let is_repeated =
+                line.split_once(" = ").is_some_and(|(name, _)| TABLE["process"].contains_key(name));
+            assert!(
+                !is_repeated || above.starts_with("# "),
+                "add the reason above this row, or delete it: {line}"
+            );
+        }
+    }
+
+    #[test]
     fn a_row_that_takes_more_of_the_whole_is_named_on_any_machine() {
-        let run = |times: u32, theft: u32| {
+        let run = |times: u32, growth: u32| {
             let row = |(name, expected): (&String, &Expected)| {
-                let factor = if name == "theft" { theft } else { 1 };
+                let factor = if name == "clock" { growth } else { 1 };
                 let busy = Duration::from_secs((times * factor * expected.busy).into());
                 Row { busy, ..Row::step("vm", name, Instant::now(), Ok(())) }
             };
@@ -143,6 +158,6 @@ mod tests {
         assert_eq!(run(1, 1), [""; 0]);
         assert_eq!(run(7, 1), [""; 0]);
         let told = run(3, 2);
-        assert!(told.len() == 1 && told[0].starts_with("theft took "), "{told:?}");
+        assert!(told.len() == 1 && told[0].starts_with("clock took "), "{told:?}");
     }
 }

@@ -4,7 +4,7 @@
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, PipeReader};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
@@ -29,6 +29,19 @@ pub struct Ran {
 }
 
 impl Ran {
+    /// The note names each part that failed, as its output is far above the closing table.
+    pub fn add(&mut self, what: &str, part: &Self) {
+        let Count { passed, failed, ignored } = part.count;
+        self.count.passed += passed;
+        self.count.failed += failed;
+        self.count.ignored += ignored;
+        self.busy += part.busy;
+        if failed > 0 {
+            let why = if part.note.is_empty() { "failed" } else { &part.note };
+            self.note += &format!("{}{what} {why}", if self.note.is_empty() { "" } else { "; " });
+        }
+    }
+
     /// A program that ran no test has failed.
     pub fn counted(self) -> Self {
         if self.count == Count::default() {
@@ -58,6 +71,49 @@ pub fn as_root(workspace: &Workspace, executable: &Executable, more: &[(&str, &O
     // One at a time: the tests of one row share a node, and two cores run one node well.
     command.current_dir(&executable.folder).arg("--test-threads=1");
     command
+}
+
+/// The names of a program's tests.
+pub fn list(executable: &Executable) -> std::io::Result<Vec<String>> {
+    let output = Command::new(&executable.path).args(["--list", "--format", "terse"]).output()?;
+    if !output.status.success() {
+        return Err(std::io::Error::other(format!(
+            "{} ended with {}",
+            executable.path.display(),
+            output.status
+        )));
+    }
+    let text = String::from_utf8_lossy(&output.stdout);
+    Ok(text.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
+}
+
+/// Runs each test in its own process, `at_once` at a time. Threads would share their descriptors with each other's
+/// children, which keeps files and mounts busy. Gives their output, test by test.
+pub fn run_apart(
+    command: impl Fn() -> Command + Sync,
+    tests: &[String],
+    at_once: usize,
+    limit: Duration,
+) -> (Ran, Vec<String>) {
+    let (began, waiting) = (Instant::now(), Mutex::new(tests.iter()));
+    let next = || waiting.lock().expect("no holder panics").next();
+    let all = Mutex::new((Ran::default(), Vec::new()));
+    std::thread::scope(|scope| {
+        for _ in 0..at_once {
+            scope.spawn(|| {
+                while let Some(test) = next() {
+                    let (mut one, mut output) = (command(), Vec::new());
+                    one.args(["--exact", test]);
+                    let ran = run(one, limit.saturating_sub(began.elapsed()), |line| output.push(line));
+                    output.retain(|line| !line.is_empty() && line != "running 1 test");
+                    let (total, lines) = &mut *all.lock().expect("no holder panics");
+                    total.add(test, &ran.counted());
+                    lines.extend(output);
+                }
+            });
+        }
+    });
+    all.into_inner().expect("no holder panics")
 }
 
 /// Runs the command to its end; `tell` gets each line that it writes.
@@ -200,6 +256,8 @@ fn add(count: &mut Count, line: &str) {
 mod tests {
     use super::*;
 
+    const PATIENCE: Duration = Duration::from_secs(120);
+
     #[test]
     fn summaries_add_up() {
         let mut count = Count::default();
@@ -215,6 +273,36 @@ mod tests {
         assert_eq!(count, Count { passed: 5, failed: 5, ignored: 1 });
     }
 
+    #[test]
+    fn a_program_that_failed_is_counted_and_named() {
+        let ran = |passed, failed, note: &str| Ran {
+            count: Count { passed, failed, ignored: 0 },
+            note: note.into(),
+            ..Ran::default()
+        };
+        let mut total = Ran::default();
+        total.add("a.rs", &ran(3, 0, ""));
+        total.add("b.rs", &ran(1, 2, ""));
+        total.add("c.rs", &ran(0, 1, "killed after 900 s"));
+        assert_eq!(total.count, Count { passed: 4, failed: 3, ignored: 0 });
+        assert_eq!(total.note, "b.rs failed; c.rs killed after 900 s");
+    }
+
+    #[test]
+    fn tests_that_run_apart_run_at_once_and_are_counted_together() {
+        let folder = tempfile::tempdir().unwrap();
+        // Each waits until the other has begun.
+        let script = "touch $1; until [ -e a -a -e b ]; do sleep 0.1; done; echo test result: ok. 1 passed; [ $1 = a ]";
+        let command = || {
+            let mut command = Command::new("/bin/sh");
+            command.current_dir(folder.path()).args(["-c", script]);
+            command
+        };
+        let (ran, lines) = run_apart(command, &["a".into(), "b".into()], 2, PATIENCE);
+        assert_eq!((ran.count.passed, ran.count.failed, lines.len()), (2, 1, 2));
+        assert!(ran.note.starts_with("b ended with"), "{}", ran.note);
+    }
+
     fn shell(script: &str, limit: Duration) -> (Ran, Vec<String>) {
         let (mut command, mut lines) = (Command::new("/bin/sh"), Vec::new());
         command.args(["-c", script]);
@@ -224,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_program_that_dies_without_a_summary_is_a_failure() {
-        let (ran, lines) = shell("echo one; echo two >&2; exit 1", Duration::from_secs(10));
+        let (ran, lines) = shell("echo one; echo two >&2; exit 1", PATIENCE);
         assert_eq!(ran.count, failed());
         assert!(ran.note.contains("exit status: 1"), "{}", ran.note);
         assert_eq!(lines, ["one", "two"]);
@@ -235,24 +323,23 @@ mod tests {
         let output = "thread 'a' (7) panicked at a.rs:1:1:\non purpose\n\n\
                       thread 'a' (7) panicked at a.rs:9:5:\nnot equal\n  left: 1\nstack backtrace:\n  0: a\n\
                       test result: FAILED. 0 passed; 1 failed";
-        let (ran, _) = shell(&format!("echo \"{output}\"; exit 101"), Duration::from_secs(10));
+        let (ran, _) = shell(&format!("echo \"{output}\"; exit 101"), PATIENCE);
         assert_eq!(ran.count, failed());
         assert_eq!(ran.note, "thread 'a' (7) panicked at a.rs:9:5: not equal left: 1");
     }
 
     #[test]
     fn a_program_over_its_limit_is_killed_and_counted() {
-        let started = Instant::now();
-        let (ran, _) = shell("exec sleep 60", Duration::from_millis(200));
+        // A program that is not killed makes this test outlast the limit of the unit tier.
+        let (ran, _) = shell("exec sleep 3600", Duration::from_millis(200));
         assert_eq!(ran.count, failed());
         assert!(ran.note.starts_with("killed"), "{}", ran.note);
-        assert!(started.elapsed() < Duration::from_secs(10));
     }
 
     #[test]
     fn the_time_of_a_programs_own_programs_counts() {
         let work = "i=0; while [ $i -lt 400000 ]; do i=$((i+1)); done";
-        let (ran, _) = shell(&format!("/bin/sh -c '{work}'; true"), Duration::from_secs(60));
+        let (ran, _) = shell(&format!("/bin/sh -c '{work}'; true"), PATIENCE);
         assert!(ran.busy > Duration::from_millis(20), "{:?}", ran.busy);
     }
 }

@@ -8,7 +8,10 @@ use xtask::setup::Need;
 use xtask::workspace::{TestTarget, Workspace};
 
 use super::Tier;
+use super::builds::Build;
 use super::expected::{self, Expected};
+use super::modules;
+use super::prose::Pages;
 use super::scenarios::{self, ScenarioError};
 
 /// Rows that run `cargo xtask demo --once`, each with its `--nodes`.
@@ -19,6 +22,8 @@ pub const HOST_TOOLS: &str = "host_tools";
 pub const HOST_IMAGE: &str = "host_image";
 /// The host test that reads the SBOM with other programs.
 const HOST_SCANNERS: &str = "host_scanners";
+/// How the names of the images of the previous release begin.
+const PREVIOUS: &str = "Previous";
 
 /// A row that has not run yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +31,11 @@ pub struct Planned {
     pub tier: Tier,
     pub name: String,
     pub work: Work,
+    /// Only the tests with this in their name.
+    pub filter: Option<String>,
+    /// The images that it boots.
+    pub images: BTreeSet<String>,
+    pub pages: Pages,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,8 +45,7 @@ pub enum Work {
     GoVet,
     Flake8,
     Semver,
-    /// All unit tests, or those with this in their name.
-    Unit(Option<String>),
+    Unit,
     HostTools,
     Host(TestTarget),
     /// A module of this target.
@@ -48,11 +57,14 @@ pub enum Work {
 
 impl Planned {
     fn new(tier: Tier, name: &str, work: Work) -> Self {
-        Self { tier, name: name.to_owned(), work }
+        // Rows that are made of the unit tests' programs may read any page.
+        let pages =
+            if matches!(work, Work::Unit | Work::HostTools) { Pages::all() } else { Pages::default() };
+        Self { tier, name: name.to_owned(), work, filter: None, images: BTreeSet::new(), pages }
     }
 
     pub fn unit(filter: Option<&str>) -> Self {
-        Self::new(Tier::Unit, "unit_tests", Work::Unit(filter.map(str::to_owned)))
+        Self { filter: filter.map(str::to_owned), ..Self::new(Tier::Unit, "unit_tests", Work::Unit) }
     }
 
     pub fn expected(&self) -> Expected {
@@ -82,17 +94,14 @@ impl Planned {
 
     /// Whether this run of the row is all that `--full` asks of it.
     pub fn is_complete(&self, full: bool) -> bool {
-        match &self.work {
-            Work::Unit(filter) => full && filter.is_none(),
-            _ => full || !self.boots_our_kernel(),
-        }
+        self.filter.is_none() && (full || !(self.work == Work::Unit || self.boots_our_kernel()))
     }
 
     pub fn needs(&self) -> &'static [Need] {
         use Need::{Host, Image, Linters, Machines, Network, Qemu, Scanners, Scenarios};
         match self.work {
             Work::Rustfmt | Work::Clippy | Work::GoVet | Work::Flake8 => &[Linters],
-            Work::Semver | Work::Unit(_) => &[],
+            Work::Semver | Work::Unit => &[],
             Work::Host(_) if self.name == HOST_SCANNERS => &[Image, Scanners],
             Work::HostTools | Work::Host(_) => &[Image, Machines, Network, Qemu, Scenarios, Host],
             Work::Scenario(_) if self.tier == Tier::Process => &[Image, Machines, Network, Scenarios],
@@ -104,15 +113,15 @@ impl Planned {
         }
     }
 
-    pub fn images(&self) -> Result<BTreeSet<String>, ScenarioError> {
-        match &self.work {
-            Work::Scenario(target) => scenarios::images(target, self.tier, &self.name),
-            Work::Demo { nodes } => {
-                let arguments = demo::Arguments { nodes: *nodes, ..demo::Arguments::default() };
-                Ok(arguments.images().iter().map(|name| (*name).to_owned()).collect())
-            }
-            _ => Ok(BTreeSet::new()),
+    /// What it needs beyond the compiled tests.
+    pub fn builds(&self, full: bool) -> Vec<Build> {
+        let mut builds = Vec::from_iter(self.images.iter().cloned().map(Build::Image));
+        builds.extend((full && self.uses_release()).then_some(Build::Release));
+        builds.extend(self.images.iter().any(|name| name.starts_with(PREVIOUS)).then_some(Build::Previous));
+        if self.work == Work::Semver {
+            builds.extend([Build::SemverChecks, Build::SemverDependencies]);
         }
+        builds
     }
 }
 
@@ -136,15 +145,15 @@ pub fn guests(workspace: &Workspace, rows: &[Planned]) -> Vec<TestTarget> {
 }
 
 /// The images and services of the rows, and no others.
-pub fn wanted(rows: &[Planned], full: bool) -> Result<Wanted, ScenarioError> {
+pub fn wanted(rows: &[Planned], full: bool) -> Wanted {
     let mut wanted = Wanted::default();
     for row in rows {
-        wanted.images.extend(row.images()?);
+        wanted.images.extend(row.images.iter().cloned());
         wanted.services.extend(row.expected().services);
         wanted.processes |= row.tier == Tier::Process || !row.expected().guests.is_empty();
         wanted.optimised |= full && row.boots_our_kernel();
     }
-    Ok(wanted)
+    wanted
 }
 
 pub fn all(workspace: &Workspace) -> Result<Vec<Planned>, ScenarioError> {
@@ -158,16 +167,26 @@ pub fn all(workspace: &Workspace) -> Result<Vec<Planned>, ScenarioError> {
         Planned::new(Tier::Host, HOST_TOOLS, Work::HostTools),
     ];
     for target in workspace.separate_tests().iter().filter(|target| target.name != scenarios::TARGET) {
-        rows.push(Planned::new(Tier::Host, &target.name, Work::Host(target.clone())));
+        let pages = Pages::named_in(&modules::of(&target.source));
+        rows.push(Planned { pages, ..Planned::new(Tier::Host, &target.name, Work::Host(target.clone())) });
     }
     let target = scenarios::target(workspace)?;
+    let pages = scenarios::pages(&target);
     for tier in [Tier::Process, Tier::Vm] {
         for name in expected::names(tier) {
-            let work = match DEMOS.into_iter().find(|(demo, _)| tier == Tier::Vm && *demo == name) {
-                Some((_, nodes)) => Work::Demo { nodes },
-                None => Work::Scenario(target.clone()),
-            };
-            rows.push(Planned::new(tier, name, work));
+            let mut row = Planned::new(tier, name, Work::Scenario(target.clone()));
+            if let Some((_, nodes)) = DEMOS.into_iter().find(|(demo, _)| tier == Tier::Vm && *demo == name) {
+                let arguments = demo::Arguments { nodes, ..demo::Arguments::default() };
+                row.images = arguments.images().iter().map(|name| (*name).to_owned()).collect();
+                row.work = Work::Demo { nodes };
+            } else {
+                row.images = scenarios::images(&target, tier, name)?;
+                let guests = row.expected().guests;
+                let inside = rows.iter().filter(|host| guests.contains(&host.name));
+                let own = pages.get(name).cloned().unwrap_or_default();
+                row.pages = inside.fold(own, |read, host| read.and(&host.pages));
+            }
+            rows.push(row);
         }
     }
     Ok(rows)

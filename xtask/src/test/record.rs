@@ -13,29 +13,55 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
+use super::prose::{self, Pages};
+
 /// In the target directory.
 pub const FILE: &str = "test-passes.json";
 
-/// A hash of the files that git does not ignore, committed or not.
+/// A hash of what a row depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Tree(pub u64);
 
-impl Tree {
+/// Hashes of the files that git does not ignore, committed or not.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Files {
+    /// Covers the names of all files, and the content of all but the pages.
+    pub code: u64,
+    pub pages: BTreeMap<String, u64>,
+}
+
+impl Files {
     /// None outside a git checkout.
     pub fn of(root: &Path) -> Option<Self> {
         let mut git = Command::new("git");
         git.current_dir(root).args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
         let listed = git.output().ok().filter(|output| output.status.success())?.stdout;
-        let mut hasher = DefaultHasher::new();
+        let (mut code, mut pages) = (DefaultHasher::new(), BTreeMap::new());
         for name in BTreeSet::from_iter(listed.strip_suffix(&[0])?.split(|byte| *byte == 0)) {
             let path = root.join(OsStr::from_bytes(name));
             // Git lists a deleted file until the deletion is staged.
             let Ok(metadata) = path.symlink_metadata() else { continue };
-            (name, metadata.mode() & 0o100, fs::read_link(&path).ok(), fs::read(&path).ok())
-                .hash(&mut hasher);
+            (name, metadata.mode() & 0o100, fs::read_link(&path).ok()).hash(&mut code);
+            let (name, content) = (String::from_utf8_lossy(name), hash(fs::read(&path).ok()));
+            if prose::is_page(&name) {
+                pages.insert(name.into_owned(), content);
+            } else {
+                content.hash(&mut code);
+            }
         }
-        Some(Self(hasher.finish()))
+        Some(Self { code: code.finish(), pages })
     }
+
+    /// The tree as a row sees it that reads these pages.
+    pub fn tree(&self, read: &Pages) -> Tree {
+        Tree(hash((self.code, Vec::from_iter(self.pages.iter().filter(|(path, _)| read.contain(path))))))
+    }
+}
+
+pub fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,9 +178,9 @@ mod tests {
         };
         let with = |name: &str, text: &str| {
             fs::write(root.join(name), text).unwrap();
-            Tree::of(root).unwrap()
+            Files::of(root).unwrap()
         };
-        assert_eq!(Tree::of(root), None);
+        assert_eq!(Files::of(root), None);
         git(&["init"]);
         let without = with(".gitignore", "ignored");
         let first = with("a", "1");
@@ -163,6 +189,11 @@ mod tests {
         assert_eq!(with("ignored", "1"), first);
         assert_ne!(with("a", "2"), first);
         fs::remove_file(root.join("a")).unwrap();
-        assert_eq!(Tree::of(root), Some(without));
+        assert_eq!(Files::of(root), Some(without));
+
+        let (before, after) = (with("page.md", "1"), with("page.md", "2"));
+        assert_eq!(before.tree(&Pages::default()), after.tree(&Pages::default()));
+        assert_ne!(before.tree(&Pages::all()), after.tree(&Pages::all()));
+        assert_ne!(with("a", "3").tree(&Pages::default()), after.tree(&Pages::default()));
     }
 }

@@ -1,7 +1,7 @@
 //! Scenarios: the modules of the one test target of qemu-tests. Says which there are and which images each boots, and makes
 //! the command that runs one on a backend. When that happens is decided in tiers.rs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -14,6 +14,8 @@ use xtask::workspace::{TestTarget, Workspace};
 use super::Tier;
 use super::expected::Expected;
 use super::libtest;
+use super::modules::{self, Module};
+use super::prose::Pages;
 
 /// Name of the test target.
 pub const TARGET: &str = "scenarios";
@@ -55,14 +57,35 @@ fn images_in(text: &str) -> BTreeSet<String> {
     text.match_indices("Image::").filter_map(variant).collect()
 }
 
+/// The pages that each module reads: itself, through the other modules that it uses, or through the harness.
+pub fn pages(target: &TestTarget) -> BTreeMap<String, Pages> {
+    let mut by_name = BTreeMap::<String, Vec<Module>>::new();
+    for module in modules::of(&target.source) {
+        let name = module.prefix.split("::").next().unwrap_or_default();
+        by_name.entry(name.to_owned()).or_default().push(module);
+    }
+    let harness = modules::of(&target.folder.join("src/lib.rs"));
+    let shared = Pages::named_in(harness.iter().chain(&by_name.remove("").unwrap_or_default()));
+    let own = |(name, modules): (&String, &Vec<Module>)| (name.clone(), Pages::named_in(modules));
+    let mut pages = BTreeMap::from_iter(by_name.iter().map(own));
+    let mut grown = Vec::from_iter(pages.clone().into_iter().filter(|(_, read)| *read != Pages::default()));
+    while let Some((used, read)) = grown.pop() {
+        for (name, own) in &mut pages {
+            let both = own.clone().and(&read);
+            if both != *own && by_name[name].iter().any(|module| module.refers_to(&used)) {
+                *own = both.clone();
+                grown.push((name.clone(), both));
+            }
+        }
+    }
+    pages.into_iter().map(|(name, read)| (name, read.and(&shared))).collect()
+}
+
 /// The text of a module and of all its submodules.
 fn source(target: &TestTarget, name: &str) -> Result<String, ScenarioError> {
     let folder = target.source.with_file_name(name);
     let file = folder.with_extension("rs");
-    if !folder.is_dir() {
-        return text_of(&file);
-    }
-    Ok(if file.exists() { text_of(&file)? } else { String::new() } + &text_of(&folder)?)
+    [file, folder].iter().filter(|path| path.exists()).map(|path| text_of(path)).collect()
 }
 
 fn text_of(path: &Path) -> Result<String, ScenarioError> {
@@ -89,9 +112,7 @@ pub fn command(
     name: &str,
     more: &[(&str, &OsStr)],
 ) -> Result<Command, ScenarioError> {
-    let list = Command::new(&executable.path).args(["--list", "--format", "terse"]).output();
-    let list = list.map_err(ScenarioError::List)?.stdout;
-    let list = String::from_utf8_lossy(&list);
+    let list = libtest::list(executable).map_err(ScenarioError::List)?;
     let tests = tests_of(&list, name);
     // Without a name libtest would run them all.
     if tests.is_empty() {
@@ -114,8 +135,8 @@ pub fn delete_disks(folder: &Path) -> io::Result<()> {
 }
 
 /// libtest's own filter matches anywhere in a name: `update::` would also select `rolling_update::`.
-fn tests_of<'a>(list: &'a str, scenario: &str) -> Vec<&'a str> {
-    let tests = list.lines().filter_map(|line| line.strip_suffix(": test"));
+fn tests_of<'a>(list: &'a [String], scenario: &str) -> Vec<&'a str> {
+    let tests = list.iter().map(String::as_str);
     tests.filter(|test| test.split_once("::").is_some_and(|(module, _)| module == scenario)).collect()
 }
 
@@ -125,10 +146,29 @@ mod tests {
 
     #[test]
     fn a_scenario_selects_its_own_tests_only() {
-        let list = "update::a: test\nupdate::inner::b: test\nrolling_update::c: test\nsix::update::d: test\n\
-                    update_unwell::e: test\n";
+        let list =
+            &["update::a", "update::inner::b", "rolling_update::c", "six::update::d", "update_unwell::e"]
+                .map(String::from);
         assert_eq!(tests_of(list, "update"), ["update::a", "update::inner::b"]);
         assert_eq!(tests_of(list, "date"), [""; 0]);
+    }
+
+    #[test]
+    fn a_scenario_reads_the_pages_of_the_modules_that_it_uses() {
+        let folder = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("main.rs", "mod first;\nmod second;\nmod third;\nmod unrelated;"),
+            ("first.rs", "use crate::{\n    other,\n    second,\n};"),
+            ("second.rs", "fn f() { super::third::follow(); }"),
+            ("third.rs", r#"const PAGE: &str = include_str!("../docs/third.md");"#),
+            ("unrelated.rs", "use crate::other;\n// The third time."),
+        ] {
+            fs::write(folder.path().join(name), text).unwrap();
+        }
+        let (folder, source) = (folder.path().to_owned(), folder.path().join("main.rs"));
+        let pages = pages(&TestTarget { package: String::new(), name: String::new(), folder, source });
+        let readers = pages.iter().filter(|(_, read)| read.contain("docs/third.md"));
+        assert_eq!(Vec::from_iter(readers.map(|(name, _)| name)), ["first", "second", "third"]);
     }
 
     #[test]

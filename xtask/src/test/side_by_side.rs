@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use super::Row;
 use super::expected::Expected;
 
+/// With a deadline, rows are expected to take this much longer than the table says.
+pub const MARGIN: f64 = 1.4;
 /// How often we look who has finished.
 const GLANCE: Duration = Duration::from_millis(100);
 /// Seconds of expected processor time before the rows that have passed say anything about this machine.
@@ -28,8 +30,8 @@ pub struct Job<'a> {
 }
 
 /// Runs them all; `done` gets each row when it is complete. Those that restrict their neighbours come first.
-/// A job that is not expected to end by the deadline is dropped. `pace` carries this machine's speed from one
-/// call to the next.
+/// With a deadline, a job that is not expected to end by it is dropped, and the first job starts first: it is the most
+/// due, and would otherwise be dropped in every run. `pace` carries this machine's speed from one call to the next.
 pub fn run(
     mut jobs: Vec<Job<'_>>,
     processors: usize,
@@ -37,14 +39,17 @@ pub fn run(
     deadline: Option<Instant>,
     mut done: impl FnMut(Row),
 ) {
+    let most_due = (deadline.is_some() && !jobs.is_empty()).then(|| jobs.remove(0));
     // The last one is the next.
     jobs.sort_by_key(|job| (job.expected.alone, job.expected.sensitive, job.expected.seconds));
+    jobs.extend(most_due);
     std::thread::scope(|scope| {
         let mut running = Vec::new();
         while !jobs.is_empty() || !running.is_empty() {
             if let Some(deadline) = deadline {
                 jobs.retain(|job| {
-                    Instant::now() + Duration::from_secs(job.expected.seconds.into()) <= deadline
+                    Instant::now() + Duration::from_secs_f64(MARGIN * f64::from(job.expected.seconds))
+                        <= deadline
                 });
             }
             while let Some(next) = next(&jobs, &running, pace.room(processors)) {
@@ -130,22 +135,29 @@ mod tests {
 
     use super::*;
 
-    /// Begins and ends of rows that take 300 ms each, as they happened.
-    fn events(rows: &[(&'static str, Expected)], processors: usize) -> Vec<String> {
+    /// Begins and ends of rows, as they happened. The row `long` lasts until `waits` has begun.
+    fn events(
+        rows: &[(&'static str, Expected)],
+        processors: usize,
+        deadline: Option<Instant>,
+    ) -> Vec<String> {
         let events = Mutex::new(Vec::new());
         let note = |what: &str, name: &str| events.lock().unwrap().push(format!("{what}{name}"));
+        let has_begun = |name: &str| events.lock().unwrap().contains(&format!("+{name}"));
         let job = |(name, expected): &(&'static str, Expected)| {
             let (name, expected) = (*name, expected.clone());
             let work = move || {
                 note("+", name);
-                std::thread::sleep(3 * GLANCE);
+                for _ in (0..600).take_while(|_| name == "long" && !has_begun("waits")) {
+                    std::thread::sleep(GLANCE);
+                }
                 note("-", name);
                 Row::step("vm", name, Instant::now(), Ok(()))
             };
             Job { name: name.to_owned(), expected, work: Box::new(work) }
         };
         let mut done = 0;
-        run(rows.iter().map(job).collect(), processors, &mut Pace::default(), None, |_| done += 1);
+        run(rows.iter().map(job).collect(), processors, &mut Pace::default(), deadline, |_| done += 1);
         assert_eq!(done, rows.len());
         events.into_inner().unwrap()
     }
@@ -158,7 +170,7 @@ mod tests {
     fn what_is_alone_comes_first_and_then_the_longest_that_fit() {
         let alone = Expected { alone: true, ..row(1, 1) };
         let rows = [("short", row(10, 10)), ("alone", alone), ("long", row(100, 100)), ("waits", row(50, 0))];
-        let events = events(&rows, 1);
+        let events = events(&rows, 1, None);
         assert_eq!(events[..2], ["+alone", "-alone"]);
         let place = |event: &str| events.iter().position(|found| found == event).unwrap();
         assert!(place("+waits") < place("-long"), "nobody waits for one that waits: {events:?}");
@@ -190,6 +202,13 @@ mod tests {
     }
 
     #[test]
+    fn with_a_deadline_the_row_that_is_most_due_starts_first() {
+        let rows = [("due", row(10, 10)), ("alone", Expected { alone: true, ..row(100, 1) })];
+        let deadline = Instant::now() + Duration::from_secs(3600);
+        assert_eq!(events(&rows, 2, Some(deadline)), ["+due", "-due", "+alone", "-alone"]);
+    }
+
+    #[test]
     fn a_slower_machine_carries_less_and_a_faster_one_no_more() {
         let room =
             |expected, took| Pace { expected_seconds: expected, took: Duration::from_secs(took) }.room(2);
@@ -208,6 +227,6 @@ mod tests {
 
     #[test]
     fn a_row_that_is_too_heavy_for_the_machine_runs_all_the_same() {
-        assert_eq!(events(&[("heavy", row(10, 80))], 2), ["+heavy", "-heavy"]);
+        assert_eq!(events(&[("heavy", row(10, 80))], 2, None), ["+heavy", "-heavy"]);
     }
 }

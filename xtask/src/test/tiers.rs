@@ -14,6 +14,7 @@ use super::libtest::{self, Ran};
 use super::planned::{self, HOST_IMAGE, Planned, Work};
 use super::side_by_side::Job;
 use super::{Count, Report, Row, Tier, scenarios, semver, unit};
+use crate::audit::pinned;
 
 /// Without any cache it checks all dependencies, in what time others leave it.
 const CLIPPY_LIMIT: Duration = Duration::from_secs(60 * 60);
@@ -51,6 +52,8 @@ struct Compiled {
     separate: Vec<Executable>,
     unit: Vec<Executable>,
     doctests: Ran,
+    /// Why cargo-semver-checks could not be compiled.
+    no_semver_checks: Option<String>,
 }
 
 /// Compiles the tests beside the Go services and the images, so that each uses the processors that the other leaves idle.
@@ -95,8 +98,16 @@ pub fn prepare<'a>(
 fn compile(workspace: &Workspace, rows: &[Planned]) -> Result<Compiled, BuildError> {
     let targets = [planned::targets(rows), planned::guests(workspace, rows)].concat();
     let mut compiled = Compiled::default();
-    if rows.iter().any(|row| matches!(row.work, Work::Unit(_) | Work::HostTools)) {
+    let is_whole_unit_tier = rows.contains(&Planned::unit(None));
+    let parts = rows.iter().flat_map(|row| match row.work {
+        Work::Unit => Vec::from_iter(row.filter.clone()),
+        _ => row.expected().tests,
+    });
+    let parts = Vec::from_iter(parts);
+    if is_whole_unit_tier {
         compiled.unit = build::unit_tests(workspace)?;
+    } else if !parts.is_empty() {
+        compiled.unit = unit::compile_matching(workspace, &parts)?;
     }
     if targets.iter().any(|target| DEV.0.contains(&target.package.as_str())) {
         build::programs(workspace, &DEV.1)?;
@@ -105,10 +116,12 @@ fn compile(workspace: &Workspace, rows: &[Planned]) -> Result<Compiled, BuildErr
         build::probes(workspace)?;
     }
     compiled.separate = build::separate_tests(workspace, &targets)?;
-    for row in rows {
-        if let Work::Unit(name) = &row.work {
-            compiled.doctests = unit::doctests(workspace, name.as_deref());
-        }
+    if is_whole_unit_tier {
+        compiled.doctests = unit::doctests(workspace);
+    }
+    // It takes every processor for minutes, which no row should run beside.
+    if rows.iter().any(|row| row.work == Work::Semver) {
+        compiled.no_semver_checks = pinned::SEMVER_CHECKS.ensure(workspace).err();
     }
     Ok(compiled)
 }
@@ -135,17 +148,33 @@ impl Prepared<'_> {
             Work::Clippy => clippy(workspace),
             Work::GoVet => go_vet(workspace),
             Work::Flake8 => flake8(workspace),
-            Work::Semver => semver_checks(workspace),
-            Work::Unit(name) => {
-                let mut ran = unit_tests(&unit::filter(name.as_deref()));
-                unit::add(&mut ran, "doctests", &self.compiled.doctests);
+            Work::Semver => {
+                self.compiled.no_semver_checks.clone().map_or_else(|| Ok(semver_checks(workspace)), Err)?
+            }
+            Work::Unit => {
+                let mut ran = unit_tests(&unit::filter(row.filter.as_deref()));
+                if row.filter.is_none() {
+                    ran.add("doctests", &self.compiled.doctests);
+                    ran.add("--only", &unit::names_are_found(&self.compiled.unit));
+                }
                 counted(ran)
             }
             Work::HostTools => counted(unit_tests(&row.expected().tests)),
             Work::Host(target) => {
                 let services: &[PathBuf] = self.built.as_ref().map_or(&[], |built| &built.services);
                 let services = std::env::join_paths(services).map_err(|error| error.to_string())?;
-                tests(libtest::as_root(workspace, self.executable(target)?, &[(SERVICES, &services)]))
+                let (executable, part) = (self.executable(target)?, row.filter.as_deref());
+                let command = || libtest::as_root(workspace, executable, &[(SERVICES, &services)]);
+                if let Some(at_once) = row.expected().at_once {
+                    let mut names = libtest::list(executable).map_err(|error| error.to_string())?;
+                    names.retain(|name| name.contains(part.unwrap_or_default()));
+                    let (ran, output) = libtest::run_apart(command, &names, at_once, limit(row));
+                    counted(ran).saying(output)
+                } else {
+                    let mut command = command();
+                    command.args(part);
+                    tests(command)
+                }
             }
             Work::Scenario(target) => {
                 let mut guests = Vec::new();

@@ -1,15 +1,18 @@
 //! The unit tier: the test programs that plain `cargo test` would run, several side by side, and the doctests.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use xtask::build::{self, Executable};
+use xtask::build::{self, BuildError, Executable};
 use xtask::workspace::Workspace;
 
 use super::expected::Expected;
 use super::libtest::{self, Ran};
+use super::modules::{self, Module};
 use super::planned::HOST_TOOLS;
 use super::{Count, Tier, processors};
 
@@ -26,10 +29,39 @@ pub fn filter(name: Option<&str>) -> Vec<String> {
     }
 }
 
+/// Compiles the programs that have a test with one of these parts in its name, and no others.
+pub fn compile_matching(workspace: &Workspace, parts: &[String]) -> Result<Vec<Executable>, BuildError> {
+    let matches = |name: &String| parts.iter().any(|part| name.contains(part));
+    let mut programs = workspace.unit_programs();
+    programs.retain(|program| names_in(&program.source).iter().any(matches));
+    build::some_unit_tests(workspace, &programs)
+}
+
+fn names_in(source: &Path) -> BTreeSet<String> {
+    modules::of(source).iter().flat_map(Module::tests).collect()
+}
+
+/// One test: [`compile_matching`] would find every test that these programs have.
+pub fn names_are_found(executables: &[Executable]) -> Ran {
+    let mut hidden = Vec::new();
+    for executable in executables {
+        let found = names_in(&executable.source);
+        match libtest::list(executable) {
+            Ok(names) => hidden.extend(names.into_iter().filter(|name| !found.contains(name))),
+            Err(error) => return Ran { count: libtest::failed(), note: error.to_string(), ..Ran::default() },
+        }
+    }
+    if hidden.is_empty() {
+        return Ran { count: Count { passed: 1, ..Count::default() }, ..Ran::default() };
+    }
+    let note = format!("cannot find {}: extend xtask/src/test/modules.rs", hidden.join(", "));
+    Ran { count: libtest::failed(), note, ..Ran::default() }
+}
+
 /// Needs cargo's lock, which clippy holds for minutes once the rows have started.
-pub fn doctests(workspace: &Workspace, name: Option<&str>) -> Ran {
+pub fn doctests(workspace: &Workspace) -> Ran {
     let mut command = build::cargo(workspace, "test");
-    command.args(["--quiet", "--doc", "--no-fail-fast", "--"]).args(name);
+    command.args(["--quiet", "--doc", "--no-fail-fast"]);
     libtest::run(command, LIMIT, |line| println!("{line}"))
 }
 
@@ -47,7 +79,7 @@ pub fn run(workspace: &Workspace, executables: &[Executable], filter: &[String],
         if ran.count != Count::default() {
             println!("-- {what}, {:.1} s\n{}", began.elapsed().as_secs_f64(), output.join("\n").trim());
         }
-        add(&mut total.lock().expect("no holder panics"), what, &ran);
+        total.lock().expect("no holder panics").add(what, &ran);
     };
     std::thread::scope(|scope| {
         for _ in 0..processors() {
@@ -75,19 +107,6 @@ fn without_sbin(path: &OsStr) -> OsString {
     std::env::join_paths(folders).expect("no folder of a PATH contains its separator")
 }
 
-/// The note names each program that failed, as its output is far above the closing table.
-pub fn add(total: &mut Ran, what: &str, ran: &Ran) {
-    let Count { passed, failed, ignored } = ran.count;
-    total.count.passed += passed;
-    total.count.failed += failed;
-    total.count.ignored += ignored;
-    total.busy += ran.busy;
-    if failed > 0 {
-        let why = if ran.note.is_empty() { "failed" } else { &ran.note };
-        total.note += &format!("{}{what} {why}", if total.note.is_empty() { "" } else { "; " });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -96,20 +115,5 @@ mod tests {
     fn unit_tests_get_the_path_of_an_ordinary_user() {
         let roots = "/usr/local/sbin:/usr/local/bin:/usr/sbin/:/usr/bin:/sbin";
         assert_eq!(without_sbin(roots.as_ref()), "/usr/local/bin:/usr/bin");
-    }
-
-    #[test]
-    fn a_program_that_failed_is_counted_and_named() {
-        let ran = |passed, failed, note: &str| Ran {
-            count: Count { passed, failed, ignored: 0 },
-            note: note.into(),
-            ..Ran::default()
-        };
-        let mut total = Ran::default();
-        add(&mut total, "a.rs", &ran(3, 0, ""));
-        add(&mut total, "b.rs", &ran(1, 2, ""));
-        add(&mut total, "c.rs", &ran(0, 1, "killed after 900 s"));
-        assert_eq!(total.count, Count { passed: 4, failed: 3, ignored: 0 });
-        assert_eq!(total.note, "b.rs failed; c.rs killed after 900 s");
     }
 }
