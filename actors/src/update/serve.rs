@@ -187,7 +187,7 @@ mod tests {
         let piece = vec![7; 1 << 20];
         let hash = orama_release::Hash::of(&piece);
         store.put(&hash, &piece).unwrap();
-        let address = Ipv4Addr::new(127, 96, 1, 2);
+        let address = orama_testing::net::reserved_address();
         actix_rt::spawn(serve(volume.path(), address).unwrap());
         let begun = Instant::now();
         let fetched = (0..6).map(|_| {
@@ -208,19 +208,14 @@ mod tests {
     #[actix::test]
     async fn a_request_that_never_ends_does_not_hold_its_connection() {
         let volume = tempfile::tempdir().unwrap();
-        let address = Ipv4Addr::new(127, 96, 1, 1);
+        let address = orama_testing::net::reserved_address();
         actix_rt::spawn(serve(volume.path(), address).unwrap());
-        let patience = Duration::from_secs(20);
         let held = tokio::task::spawn_blocking(move || {
             let mut client = TcpStream::connect((address, RELEASE_PORT)).unwrap();
-            client.set_read_timeout(Some(patience)).unwrap();
             let request = "GET /v1/latest HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhel";
             client.write_all(request.as_bytes()).unwrap();
-            let begun = Instant::now();
-            // The server may close the connection or reset it. Both are fine.
-            let _ = client.read_to_end(&mut vec![]);
-            begun.elapsed()
+            orama_testing::net::read_until_closed(&client)
         });
-        assert!(held.await.unwrap() < patience);
+        held.await.unwrap();
     }
 }
