@@ -15,7 +15,7 @@ use orama_protocol::peers::Peer;
 use crate::artifacts::{Artifacts, ArtifactsError};
 use crate::net::{Namespace, NamespaceError};
 use crate::pki::{Pki, PkiError};
-use crate::process::{Process, ProcessError};
+use crate::process::{Process, ProcessError, START_LIMIT};
 
 /// How many guardians a cluster has: K is 3 then.
 pub const GUARDIANS: u8 = 5;
@@ -30,8 +30,6 @@ pub(crate) const HOST_AS_SEEN_BY_NODES: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
 /// How operators reach the gateway inside the namespace; images have `https://10.0.2.2:7443`.
 pub const GATEWAY: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::LOCALHOST, GATEWAY_PORT));
 const GATEWAY_PORT: u16 = 7443;
-/// Programs of ours that do not listen by then never will.
-const START_LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs a statement with one parameter on a database, and prints the value that it returns. Fails without one.
 const RUN_SQL: &str = "import sqlite3, sys; \
@@ -275,7 +273,7 @@ fn show_key(control: &Path) -> Result<String, ClusterError> {
     use std::io::{BufRead, BufReader, Read, Write};
     let failed = |error: &dyn std::fmt::Display| ClusterError::NoKey(error.to_string());
     let mut stream = std::os::unix::net::UnixStream::connect(control).map_err(|error| failed(&error))?;
-    stream.set_read_timeout(Some(Duration::from_secs(5))).map_err(|error| failed(&error))?;
+    stream.set_read_timeout(Some(START_LIMIT)).map_err(|error| failed(&error))?;
     let request = serde_json::to_string(&orama_protocol::mesh_control::MeshRequest::Show)
         .map_err(|error| failed(&error))?;
     stream.write_all(format!("{request}\n").as_bytes()).map_err(|error| failed(&error))?;

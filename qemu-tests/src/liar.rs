@@ -5,16 +5,16 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::net::Namespace;
+use crate::process::START_LIMIT;
 
 /// Longest message that is passed on, bytes: the guardian's body limit and some headers.
 const MESSAGE_LIMIT: usize = (1 << 20) + 64 * 1024;
-const PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lie {
@@ -62,10 +62,11 @@ impl Drop for Liar {
         self.ended.store(true, Ordering::SeqCst);
         // Wakes the listener, which then sees that it is over and closes.
         let address = self.address;
-        let _ = self.network.run(|| TcpStream::connect_timeout(&address, PATIENCE));
+        let _ = self.network.run(|| TcpStream::connect_timeout(&address, START_LIMIT));
         // The port is free for the guardian's return once nobody accepts any more.
-        for _ in 0..100 {
-            if self.network.run(|| TcpStream::connect_timeout(&address, PATIENCE)).is_err() {
+        let began = Instant::now();
+        while began.elapsed() < START_LIMIT {
+            if self.network.run(|| TcpStream::connect_timeout(&address, START_LIMIT)).is_err() {
                 return;
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -74,10 +75,10 @@ impl Drop for Liar {
 }
 
 fn pass_on(mut client: TcpStream, upstream: SocketAddr, lie: Lie) -> std::io::Result<()> {
-    client.set_read_timeout(Some(PATIENCE))?;
+    client.set_read_timeout(Some(START_LIMIT))?;
     let request = read_message(&mut client)?;
-    let mut server = TcpStream::connect_timeout(&upstream, PATIENCE)?;
-    server.set_read_timeout(Some(PATIENCE))?;
+    let mut server = TcpStream::connect_timeout(&upstream, START_LIMIT)?;
+    server.set_read_timeout(Some(START_LIMIT))?;
     server.write_all(&request)?;
     let answer = read_message(&mut server)?;
     let is_share = request.starts_with(b"GET /v2/vault/secrets/");

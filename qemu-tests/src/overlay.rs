@@ -6,7 +6,6 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use orama_mesh::control::{Client, ClientError};
 use orama_protocol::mesh_control::MeshPeer;
@@ -15,9 +14,8 @@ use serde::Deserialize;
 use crate::http::{Answer, HttpError, Request, send};
 use crate::net::Namespace;
 use crate::node;
-use crate::process::{Process, ProcessError};
+use crate::process::{Process, ProcessError, START_LIMIT};
 
-const START_LIMIT: Duration = Duration::from_secs(30);
 /// The nodes' is 51820.
 const PORT: &str = "51822";
 const INTERFACE: &str = "owner0";

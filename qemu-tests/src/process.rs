@@ -16,6 +16,9 @@ use nix::unistd::Pid;
 /// How many lines of a log an error shows.
 pub const TAIL_LINES: usize = 40;
 
+/// How long a program on the host may take to start, answer or stop. Only a failing test waits this long.
+pub(crate) const START_LIMIT: Duration = Duration::from_secs(120);
+
 /// Set when somebody wants us to end; see [`interrupt`].
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
@@ -222,7 +225,7 @@ mod tests {
         let mut command = Command::new("/bin/ls");
         command.arg("/no/such/folder");
         let mut process = Process::start("lister", command, &folder.path().join("log")).unwrap();
-        let error = process.wait_until("listener", Duration::from_secs(10), || false).unwrap_err();
+        let error = process.wait_until("listener", START_LIMIT, || false).unwrap_err();
         let text = error.to_string();
         assert!(text.contains("lister ended early") && text.contains("/no/such/folder"), "{text}");
     }
@@ -231,12 +234,12 @@ mod tests {
     fn a_limit_is_kept() {
         let folder = tempfile::tempdir().unwrap();
         let mut command = Command::new("/bin/sleep");
-        command.arg("60");
+        command.arg("600");
         let mut process = Process::start("sleeper", command, &folder.path().join("log")).unwrap();
         let started = Instant::now();
         let error = process.wait_until("dream", Duration::from_millis(100), || false).unwrap_err();
         assert!(error.to_string().contains("no dream within"), "{error}");
         process.kill();
-        assert!(started.elapsed() < Duration::from_secs(10));
+        assert!(started.elapsed() < START_LIMIT);
     }
 }

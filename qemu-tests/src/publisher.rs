@@ -4,18 +4,16 @@
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 
 use crate::artifacts::{Artifacts, ArtifactsError, Image};
 use crate::net::Namespace;
-use crate::process::{Process, ProcessError};
+use crate::process::{Process, ProcessError, START_LIMIT};
 
 /// What images of tests have in `[update]`, as the host sees it.
 const PORT: &str = "8480";
-const START_LIMIT: Duration = Duration::from_secs(60);
 /// Whose address is in the images.
 const OWNER: [u8; 32] = [0x11; 32];
 const PASSWORD: &str = "correct horse battery staple";

@@ -8,7 +8,6 @@ mod layout;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
-use std::time::Duration;
 
 pub(crate) use self::layout::BRIDGE;
 pub use self::layout::Port;
@@ -16,15 +15,13 @@ use self::layout::Subnet;
 use crate::backend::Backend;
 use crate::cluster::HOST_AS_SEEN_BY_NODES;
 use crate::net::Namespace;
-use crate::process::{Process, ProcessError};
+use crate::process::{Process, ProcessError, START_LIMIT};
 
 /// The only name that the segment's DNS knows.
 pub const HOST_NAME: &str = "host.example";
 /// More addresses of the host, which leases name as time servers.
 pub const TIME_SERVERS: [&str; 3] = ["10.0.2.11", "10.0.2.12", "10.0.2.13"];
 const SUBNET: Subnet = Subnet([10, 0, 2]);
-/// dnsmasq listens by then, or never will.
-const START_LIMIT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentError {

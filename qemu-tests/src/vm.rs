@@ -21,7 +21,7 @@ use tempfile::{NamedTempFile, TempDir};
 use crate::artifacts::ArtifactsError;
 use crate::backend::Backend;
 use crate::net::Namespace;
-use crate::process::{Process, ProcessError};
+use crate::process::{Process, ProcessError, START_LIMIT};
 use crate::segment::{self, Port, Segment, SegmentError};
 
 const QEMU: &str = "qemu-system-x86_64";
@@ -497,9 +497,7 @@ fn attach_tpm(state: &Path, qemu: &mut Command) -> Result<(Process, TempDir), Ma
     swtpm.args(["socket", "--tpm2", "--tpmstate", &format!("dir={}", state.display())]);
     swtpm.args(["--ctrl", &format!("type=unixio,path={}", socket.display())]);
     let mut swtpm = Process::start("swtpm", swtpm, &state.join("log")).map_err(MachineError::Qemu)?;
-    swtpm
-        .wait_until("its socket", Duration::from_secs(30), || socket.exists())
-        .map_err(MachineError::Qemu)?;
+    swtpm.wait_until("its socket", START_LIMIT, || socket.exists()).map_err(MachineError::Qemu)?;
     qemu.args(["-chardev", &format!("socket,id=swtpm,path={}", socket.display())]);
     qemu.args(["-tpmdev", "emulator,id=tpm,chardev=swtpm", "-device", "tpm-crb,tpmdev=tpm"]);
     Ok((swtpm, folder))

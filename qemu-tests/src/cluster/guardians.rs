@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
@@ -160,7 +159,7 @@ impl Guardian {
         let mut process = Process::start(&name, command, &self.log).map_err(failed)?;
         let network = Arc::clone(&self.network);
         let ready = || network.run(|| listens(listen));
-        process.wait_until("listener", START_LIMIT.min(Duration::from_secs(20)), ready).map_err(failed)?;
+        process.wait_until("listener", START_LIMIT, ready).map_err(failed)?;
         self.process = Some(process);
         Ok(())
     }

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
 
+use orama_testing::wait::blocking::within;
 use qemu_tests::artifacts::Image;
 use qemu_tests::disk;
 use qemu_tests::outcome::OrFail;
@@ -14,8 +14,6 @@ use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 /// Two header copies and the key slots, bytes (docs/reference/formats.md).
 const HEAD_BYTES: usize = 4 << 20;
 const GUARDIANS: usize = 5;
-/// Three times the pause between two writes of a guardian's note.
-const FORGET_LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
 fn a_node_that_leaves_is_blank_whenever_its_power_goes() {
@@ -101,11 +99,7 @@ fn nobody_remembers(scenario: &mut Scenario, kept: &[BTreeSet<PathBuf>], before:
         assert!(!folder.exists(), "{} is left", folder.display());
         let facts = scenario.cluster.guardians()[index].data().join("facts");
         let remembers = || std::fs::read_to_string(&facts).is_ok_and(|text| text.contains(&identity));
-        let begun = Instant::now();
-        while remembers() {
-            assert!(begun.elapsed() < FORGET_LIMIT, "{} names a node that left", facts.display());
-            std::thread::sleep(Duration::from_secs(1));
-        }
+        within(PROVISION_LIMIT, &format!("{} to forget the node", facts.display()), || !remembers());
     }
 }
 

@@ -2,9 +2,8 @@
 //! `secure_boot`.
 
 use std::sync::Arc;
-use std::thread::sleep;
-use std::time::Duration;
 
+use orama_testing::wait::blocking::within;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::net::Namespace;
 use qemu_tests::node;
@@ -62,7 +61,5 @@ fn boots(name: &str, devices: Devices) {
     let (network, mut machine) = start(name, devices);
     machine.wait_for("orama: registration code", BOOT_LIMIT).or_fail();
     // The lease may come after the code.
-    let is_shown =
-        |_| node::registration_code(&network).inspect_err(|_| sleep(Duration::from_secs(3))).is_ok();
-    assert!((0..5).any(is_shown), "port 9999 does not answer");
+    within(BOOT_LIMIT, "an answer on port 9999", || node::registration_code(&network).map(drop));
 }

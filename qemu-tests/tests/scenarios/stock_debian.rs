@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use orama_testing::not_checked;
+use orama_testing::wait::blocking::until;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
 
@@ -97,7 +98,7 @@ fn units(guest: &mut Guest) {
 
     // While our process is stopped, nothing restores its table. This shows that the table is what protects.
     guest.run("systemctl kill --signal STOP orama-mesh; systemctl reload nftables");
-    assert!(neighbour_reaches_the_guardian(guest));
+    until("the unprotected guardian's answer", || neighbour_reaches_the_guardian(guest));
     guest.run("systemctl kill --kill-whom main --signal KILL orama-mesh");
     guest.run(RESTART_NETWORKD);
     serves_only_the_mesh(guest, "a crash");

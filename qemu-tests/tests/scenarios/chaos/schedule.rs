@@ -70,7 +70,7 @@ enum Kind {
 const LASTING: [Kind; 5] =
     [Kind::Partition, Kind::OneWayPartition, Kind::FullDisk, Kind::Pause, Kind::Starve];
 const OTHERS: [Kind; 5] = [Kind::CutOne, Kind::CutSeveral, Kind::CutAll, Kind::Leave, Kind::Dismiss];
-/// Longer than an election; the longest outlast the gateways' leader lease.
+/// The shortest faults last about as long as an election, and the longest outlast the gateways' leader lease.
 const SECONDS: std::ops::Range<usize> = 4..13;
 /// A replacement takes as long as several faults, so only one deck in this many has them.
 const REPLACING_DECKS: usize = 4;
