@@ -24,14 +24,6 @@ impl Backend {
         }
     }
 
-    /// Longer than the pause between two heartbeats, and no shorter than the 30 s for which a guardian gives back a new share.
-    pub fn heartbeat_window(self) -> Duration {
-        Duration::from_secs(match self {
-            Self::Qemu => 90,
-            Self::Process => 30,
-        })
-    }
-
     /// For whatever a cluster does by itself: elections, a gateway that takes over, reshares.
     pub fn settle_limit(self) -> Duration {
         Duration::from_secs(match self {

@@ -123,13 +123,6 @@ impl Scenario {
         self.wait_status(node_id, "healthy", PROVISION_LIMIT, |status| status.healthy)
     }
 
-    /// Waits until the agent is the only root process. Its helpers run as root too, such as cryptsetup in the
-    /// reshare that follows an unlock, and the node can be healthy meanwhile.
-    pub fn wait_one_root_process(&self, node_id: &str) -> Result<(), ScenarioError> {
-        let is_alone = |status: &Status| status.agent.root_processes == 1;
-        self.wait_status(node_id, "down to one root process", PROVISION_LIMIT, is_alone).map(drop)
-    }
-
     /// Whether anything answers on port 9999.
     pub fn enrollment_is_closed(&self) -> bool {
         node::is_closed(self.network(), node::enrollment())

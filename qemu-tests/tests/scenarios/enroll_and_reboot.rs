@@ -9,7 +9,9 @@ use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 use qemu_tests::vm::Start;
-use serde_json::json;
+use serde_json::{Value, json};
+
+use crate::led_by_host::has;
 
 #[test]
 fn a_node_enrolls_serves_reboots_unlocks_and_still_has_its_data() {
@@ -24,11 +26,12 @@ pub fn run(name: &str, image: Image, inspect: &dyn Fn(&Status)) {
     let enrolled = enrollment(&mut scenario);
     inspect(&running(&scenario, &enrolled));
     through_the_gateway(&mut scenario, &enrolled);
+    the_kernel_is_diagnosed(&scenario, &enrolled);
     sql_has_the_results_of_sqlite(&scenario, &enrolled);
     write_a_row(&scenario, &enrolled);
     reboot(&mut scenario, &enrolled);
     inspect(&row_is_still_there(&scenario, &enrolled));
-    inspect(&a_cut_of_power_changes_nothing(&mut scenario, &enrolled));
+    inspect(&a_power_cut_and_a_wrong_clock_change_nothing(&mut scenario, &enrolled));
 }
 
 fn first_boot(scenario: &mut Scenario) {
@@ -54,12 +57,20 @@ fn enrollment(scenario: &mut Scenario) -> Enrolled {
     enrolled
 }
 
+/// Checks every status on the way, so that a root process is also noticed if it ends before the node is healthy.
+fn wait_healthy_with_one_root_process(scenario: &Scenario, enrolled: &Enrolled) -> Status {
+    let is_healthy = |status: &Status| {
+        assert_eq!(status.agent.root_processes, 1, "the agent is not the only root process: {status:?}");
+        status.healthy
+    };
+    scenario.wait_status(&enrolled.node_id, "healthy", PROVISION_LIMIT, is_healthy).or_fail()
+}
+
 fn running(scenario: &Scenario, enrolled: &Enrolled) -> Status {
-    let status = scenario.wait_healthy(&enrolled.node_id).or_fail();
+    let status = wait_healthy_with_one_root_process(scenario, enrolled);
     assert_eq!(status.phase, "running");
     assert_eq!(status.node_id.as_deref(), Some(enrolled.node_id.as_str()));
     assert_eq!(status.slot, "a");
-    scenario.wait_one_root_process(&enrolled.node_id).or_fail();
     assert!(status.alarms.is_empty(), "{:?}", status.alarms);
     for service in ["rqlite", "gateway"] {
         assert_eq!(status.services[service].state, ServiceState::Running, "{:?}", status.services);
@@ -94,6 +105,16 @@ fn through_the_gateway(scenario: &mut Scenario, enrolled: &Enrolled) {
     let row =
         report.nodes.iter().find(|node| node.node_id == enrolled.node_id).expect("the node in the report");
     assert!(row.reachable && row.healthy, "{row:?}");
+}
+
+/// Checks the parts of a diagnosis that come from the node's own kernel: its WireGuard and its log.
+fn the_kernel_is_diagnosed(scenario: &Scenario, enrolled: &Enrolled) {
+    let doctor: Value = scenario.operator.read(&["node", "doctor", &enrolled.node_id]).or_fail();
+    for name in ["handshake", "mtu"] {
+        has(&doctor["checks"], &[("name", name), ("result", "ok")]);
+    }
+    let log: Value = scenario.operator.read(&["node", "inspect", "kernel", &enrolled.node_id]).or_fail();
+    has(&log["kernel"], &[("level", "info")]);
 }
 
 /// A date function, a transfer that fails, and a script that fails inside its transaction.
@@ -153,7 +174,7 @@ fn reboot(scenario: &mut Scenario, enrolled: &Enrolled) {
     for (name, value) in [("healthy", "1"), ("disk_used_ratio", "0."), ("spare_guardians", "2")] {
         assert!(metrics.contains(&format!("_{name}{{node=\"{}\"}} {value}", enrolled.node_id)), "{metrics}");
     }
-    scenario.machine.wait_for("orama: rebooting", Duration::from_secs(60)).or_fail();
+    scenario.machine.wait_for("orama: rebooting", PROVISION_LIMIT).or_fail();
     second_boot(scenario);
 }
 
@@ -174,10 +195,9 @@ fn second_boot(scenario: &mut Scenario) {
 }
 
 fn row_is_still_there(scenario: &Scenario, enrolled: &Enrolled) -> Status {
-    let status = scenario.wait_healthy(&enrolled.node_id).or_fail();
+    let status = wait_healthy_with_one_root_process(scenario, enrolled);
     let unlock = status.unlock.as_ref().expect("how the unlock went");
     assert!(unlock.good >= 3 && unlock.needed == 3 && unlock.holders == 5, "{unlock:?}");
-    scenario.wait_one_root_process(&enrolled.node_id).or_fail();
     let answer = scenario
         .operator
         .database()
@@ -188,9 +208,12 @@ fn row_is_still_there(scenario: &Scenario, enrolled: &Enrolled) -> Status {
     status
 }
 
-fn a_cut_of_power_changes_nothing(scenario: &mut Scenario, enrolled: &Enrolled) -> Status {
+fn a_power_cut_and_a_wrong_clock_change_nothing(scenario: &mut Scenario, enrolled: &Enrolled) -> Status {
     scenario.machine.power_cut().or_fail();
+    scenario.machine.set_clock_ahead(Duration::from_secs(3600));
     scenario.machine.power_on().or_fail();
     second_boot(scenario);
-    row_is_still_there(scenario, enrolled)
+    let status = row_is_still_there(scenario, enrolled);
+    assert!(status.alarms.is_empty(), "{:?}", status.alarms);
+    status
 }

@@ -8,7 +8,6 @@ use qemu_tests::http::{Request, exchange, send};
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{Enrolled, PROVISION_LIMIT, Scenario};
-use qemu_tests::segment::block_wireguard;
 
 /// One byte more than a body may have.
 const TOO_LARGE: usize = (1 << 20) + 1;
@@ -19,7 +18,6 @@ fn bad_invites_and_requests_are_refused_before_and_after_enrollment() {
     bad_invites(&scenario);
     enrollment_port_survives_nonsense(&scenario);
     wrong_code(&scenario);
-    blocked_udp_formats_nothing(&mut scenario);
 
     let code = node::registration_code(scenario.network()).or_fail().expect("still in enrollment mode").code;
     let token = scenario.operator.invite("1h").or_fail();
@@ -61,18 +59,6 @@ fn wrong_code(scenario: &Scenario) {
         let status = scenario.operator.https("POST", "/v1/node/enroll", &token, body).or_fail();
         assert!((400..500).contains(&status), "body {:?}: {status}", &body[..body.len().min(20)]);
     }
-}
-
-fn blocked_udp_formats_nothing(scenario: &mut Scenario) {
-    block_wireguard(scenario.network(), true).or_fail();
-    let (token, public) = (scenario.operator.invite("1h").or_fail(), scenario.machine.public_address());
-    let enroll = ["node", "enroll", "--node-ip", &public.to_string(), "--token", &token];
-    let error = scenario.operator.read::<serde_json::Value>(&enroll).expect_err("UDP is blocked");
-    assert!(error.message().contains("allow UDP port 51820"), "{error}");
-    scenario.wait_enrollment_mode().or_fail();
-    let lines = scenario.machine.console().lines_from(0).or_fail();
-    assert!(!lines.iter().any(|line| line.contains("volume formatted")), "{lines:#?}");
-    block_wireguard(scenario.network(), false).or_fail();
 }
 
 fn post_enroll(scenario: &Scenario, token: &str, code: &str) -> u16 {

@@ -2,7 +2,6 @@
 //! without a recovery file, and that file opens it after a power cut.
 
 use qemu_tests::artifacts::{Artifacts, Image};
-use qemu_tests::backend::Backend;
 use qemu_tests::node;
 use qemu_tests::operator::Operator;
 use qemu_tests::outcome::OrFail;
@@ -45,10 +44,6 @@ fn a_host_adopts_the_first_node_and_enrolls_the_second() {
 /// Through the real gateway. The test network has no time or name servers, so only the peer checks must pass.
 fn the_node_is_diagnosed(owned: &OwnedCluster) {
     const NODE: &str = "node-10.0.0.2";
-    let has = |list: &Value, fields: &[(&str, &str)]| {
-        let matches = |entry: &Value| fields.iter().all(|(key, value)| entry[key] == *value);
-        assert!(list.as_array().expect("a list").iter().any(matches), "no {fields:?} in {list:#}");
-    };
     let doctor: Value = owned.run(&["node", "doctor", NODE], &[0, 1]).or_fail();
     for name in ["handshake", "mtu"] {
         has(&doctor["checks"], &[("name", name), ("result", "ok")]);
@@ -64,17 +59,18 @@ fn the_node_is_diagnosed(owned: &OwnedCluster) {
     has(&inspect("processes"), &[("service", "vault-guardian")]);
     has(&inspect("sockets"), &[("state", "listen"), ("local", "10.0.0.2:9998"), ("service", "agent")]);
     has(&inspect("disks"), &[("name", "volume")]);
-    match Backend::current() {
-        Backend::Qemu => has(&inspect("kernel"), &[("level", "info")]),
-        Backend::Process => {
-            let refused =
-                owned.orama::<Value>(&["node", "inspect", "kernel", NODE]).expect_err("the host's log");
-            assert!(refused.message().contains("would expose the host"), "{refused}");
-        }
-    }
+    let refused = owned.orama::<Value>(&["node", "inspect", "kernel", NODE]).expect_err("the host's log");
+    assert!(refused.message().contains("would expose the host"), "{refused}");
     let search = ["node", "logs", NODE, "--service", "agent", "--lines", "1", "--grep", "agent API listens"];
     let found = owned.orama::<Value>(&search).or_fail();
     assert!(found["agent"].as_str().expect("text").contains("10.0.0.2:9998"), "{found}");
+}
+
+/// Asserts that an entry of the list has all these fields.
+#[track_caller]
+pub fn has(list: &Value, fields: &[(&str, &str)]) {
+    let matches = |entry: &Value| fields.iter().all(|(key, value)| entry[key] == *value);
+    assert!(list.as_array().expect("a list").iter().any(matches), "no {fields:?} in {list:#}");
 }
 
 fn nobody_joins_without_a_recovery_file(owned: &OwnedCluster) {

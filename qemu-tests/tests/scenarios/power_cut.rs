@@ -1,11 +1,13 @@
 //! Power cut at points of provisioning: the next boot is either an enrolled node that unlocks, or enrollment mode
-//! again, and enrolling it then works. Never something in between.
+//! again, and enrolling it then works. Never something in between. An enrollment without a WireGuard handshake
+//! also ends in enrollment mode.
 
 use std::time::Duration;
 
 use qemu_tests::artifacts::Image;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT, Scenario};
+use qemu_tests::segment::block_wireguard;
 use qemu_tests::vm::Start;
 
 /// Console line after which the plug is pulled, and how long after it.
@@ -25,6 +27,7 @@ fn a_power_cut_while_provisioning_leaves_an_enrolled_node_or_none() {
     scenario.machine.start_from(Start::Firmware);
     scenario.machine.power_on().or_fail();
     scenario.wait_enrollment_mode().or_fail();
+    blocked_udp_formats_nothing(&mut scenario);
     let mut enrolled_after = Vec::new();
     for (line, delay) in POINTS {
         cut(&mut scenario, line, delay);
@@ -50,6 +53,18 @@ fn a_power_cut_while_provisioning_leaves_an_enrolled_node_or_none() {
         .max_by_key(|node| node.reachable)
         .expect("the node in the report");
     scenario.wait_healthy(&node.node_id).or_fail();
+}
+
+fn blocked_udp_formats_nothing(scenario: &mut Scenario) {
+    block_wireguard(scenario.network(), true).or_fail();
+    let (token, public) = (scenario.operator.invite("1h").or_fail(), scenario.machine.public_address());
+    let enroll = ["node", "enroll", "--node-ip", &public.to_string(), "--token", &token];
+    let error = scenario.operator.read::<serde_json::Value>(&enroll).expect_err("UDP is blocked");
+    assert!(error.message().contains("allow UDP port 51820"), "{error}");
+    scenario.wait_enrollment_mode().or_fail();
+    let lines = scenario.machine.console().lines_from(0).or_fail();
+    assert!(!lines.iter().any(|line| line.contains("volume formatted")), "{lines:#?}");
+    block_wireguard(scenario.network(), false).or_fail();
 }
 
 /// Enrolls, and pulls the plug at the point.

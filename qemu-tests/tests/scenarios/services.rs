@@ -54,7 +54,7 @@ impl Run {
             assert_eq!(status.services[name].restarts, 0, "{name}: {:?}", status.services[name]);
             run.pids.insert(name, status.services[name].pid);
         }
-        run.scenario.wait_one_root_process(&run.node.node_id).or_fail();
+        assert_eq!(status.agent.root_processes, 1);
         run.nobody_was_refused(&status);
         run
     }

@@ -3,12 +3,10 @@
 //! leaves, and all lose power at once. Everything is real, and nobody opens a node after the first minutes.
 
 pub mod cluster;
-mod header;
+pub mod header;
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use qemu_tests::backend::Backend;
 use qemu_tests::node;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::PROVISION_LIMIT;
@@ -111,10 +109,6 @@ fn the_first_is_replaced(six: &mut Six) {
     // Of four each: the other sleeps still, and is no loss to those who have enough without it.
     six.wait_split(&ALIVE, 3, 4);
     six.owned.told("the first was replaced, and the keys of those who are awake have followed");
-    // Processes share the clock of their host.
-    if Backend::current() == Backend::Qemu {
-        six.owned.fleet.machine(SLEEPER).set_clock_ahead(Duration::from_secs(3600));
-    }
     six.come_back(&[SLEEPER]);
     six.wait_split(&[1, 2, 3, SLEEPER, 5, REPLACEMENT], 3, 5);
     six.share_a_database(&[SLEEPER, REPLACEMENT]);

@@ -3,11 +3,14 @@
 
 use std::time::Duration;
 
+use orama_testing::wait::blocking::within;
 use qemu_tests::artifacts::Image;
-use qemu_tests::backend::Backend;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::scenario::{BOOT_LIMIT, Enrolled, PROVISION_LIMIT, Scenario};
 
+/// Longer than the pause between two heartbeats of a process node, and no shorter than the 30 s for which a
+/// guardian gives back a new share.
+const WINDOW: Duration = Duration::from_secs(30);
 /// How much longer than the window a node stays away.
 const BEYOND: Duration = Duration::from_secs(5);
 
@@ -20,7 +23,7 @@ fn a_node_that_was_away_gets_its_key_when_the_operator_says_so() {
     let enrolled = scenario.enroll().or_fail();
     scenario.wait_healthy(&enrolled.node_id).or_fail();
     for guardian in scenario.cluster.guardians() {
-        guardian.set_window(&format!("{}s", Backend::current().heartbeat_window().as_secs())).or_fail();
+        guardian.set_window(&format!("{}s", WINDOW.as_secs())).or_fail();
     }
 
     // An orderly reboot is announced: the machine may be off for as long.
@@ -72,18 +75,15 @@ fn a_node_that_was_away_gets_its_key_when_the_operator_says_so() {
 }
 
 fn stay_away(scenario: &mut Scenario) {
-    std::thread::sleep(Backend::current().heartbeat_window() + BEYOND);
+    std::thread::sleep(WINDOW + BEYOND);
     scenario.machine.power_on().or_fail();
     scenario.machine.wait_for("is PID 1", BOOT_LIMIT).or_fail();
 }
 
 fn held_and_told(scenario: &mut Scenario, enrolled: &Enrolled) {
     scenario.machine.wait_for("withholds its share until", PROVISION_LIMIT).or_fail();
-    let told = (0..30).find_map(|_| {
-        std::thread::sleep(Duration::from_secs(1));
-        scenario.operator.report().or_fail().alarms.into_iter().next()
-    });
-    let alarm = told.expect("the gateway raises an alarm");
+    let first_alarm = || scenario.operator.report().or_fail().alarms.into_iter().next();
+    let alarm = within(PROVISION_LIMIT, "the gateway's alarm", first_alarm);
     assert_eq!((alarm.node_id.as_str(), alarm.kind.as_str()), (enrolled.node_id.as_str(), "held"));
     assert!(alarm.text.contains("orama node approve"), "{}", alarm.text);
 }

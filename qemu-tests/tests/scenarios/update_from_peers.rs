@@ -12,7 +12,7 @@ use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::PROVISION_LIMIT;
 use qemu_tests::vm::Start;
 
-/// Fetching, writing and reading back 100 MB under emulation, twice at once.
+/// Fetching, writing and reading back 100 MB on a busy machine.
 const UPDATE_LIMIT: Duration = Duration::from_secs(600);
 
 #[test]

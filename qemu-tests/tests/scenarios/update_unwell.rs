@@ -1,5 +1,5 @@
-//! A release whose database never gets well, with the power cut twice on the way: while it is fetched, and in its first boot.
-//! The node ends where it began, and says why.
+//! A release whose database never gets well, with three power cuts on the way: while it is fetched, when it is
+//! ready, and in its first boot. The node ends where it began, and says why.
 
 use std::time::Duration;
 
@@ -8,9 +8,11 @@ use qemu_tests::outcome::OrFail;
 use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::{BOOT_LIMIT, PROVISION_LIMIT, Scenario};
 use qemu_tests::vm::Start;
+use serde_json::Value;
 
 /// Looking, fetching, writing and reading back under emulation; nodes look a minute after they run.
 const UPDATE_LIMIT: Duration = Duration::from_secs(600);
+const IS_READY: &str = "orama: release 0.4.0 is ready";
 
 #[test]
 fn a_release_that_never_gets_well_falls_back_whatever_happens_to_the_power() {
@@ -18,6 +20,8 @@ fn a_release_that_never_gets_well_falls_back_whatever_happens_to_the_power() {
     let mut scenario = Scenario::prepare("update-unwell", Image::Small).or_fail();
     let publisher = Publisher::start(scenario.network(), &artifacts, scenario.cluster.folder()).or_fail();
     publisher.publish(Image::BadPolicy).or_fail();
+    // Otherwise the gateway's command to reboot would race with the first two cuts.
+    scenario.operator.read::<Value>(&["node", "update", "--all", "--pause"]).or_fail();
     let machine = &mut scenario.machine;
     machine.start_from(Start::Firmware);
     machine.power_on().or_fail();
@@ -25,9 +29,13 @@ fn a_release_that_never_gets_well_falls_back_whatever_happens_to_the_power() {
     let enrolled = scenario.enroll().or_fail();
 
     let machine = &mut scenario.machine;
-    machine.wait_for("orama: fetching release 0.4.0", UPDATE_LIMIT).or_fail();
-    machine.power_cut().or_fail();
-    machine.power_on().or_fail();
+    for moment in ["orama: fetching release 0.4.0", IS_READY] {
+        machine.wait_for(moment, UPDATE_LIMIT).or_fail();
+        machine.power_cut().or_fail();
+        machine.power_on().or_fail();
+    }
+    machine.wait_for(IS_READY, UPDATE_LIMIT).or_fail();
+    scenario.operator.read::<Value>(&["node", "update", "--all", "--resume"]).or_fail();
     machine.wait_for("orama: rebooting: into release 0.4.0", UPDATE_LIMIT).or_fail();
     machine.wait_for("is PID 1, slot b", BOOT_LIMIT).or_fail();
     machine.power_cut().or_fail();

@@ -41,6 +41,8 @@ enum StoryError {
     Rqlite { status: u16, text: String },
     #[error("the row that was written before the reboot is not there: {0}")]
     RowLost(String),
+    #[error("{0} processes run as root, not 1")]
+    RootProcesses(u32),
     #[error("port 9999 answers on an enrolled node")]
     EnrollmentOpen,
 }
@@ -228,7 +230,9 @@ fn manage(scenario: &mut Scenario, node: &Enrolled, narrator: &Narrator) -> Resu
     narrator.begin("all services are healthy");
     let status = scenario.wait_healthy(&node.node_id)?;
     narrator.say("all services are healthy, says the node through the gateway");
-    scenario.wait_one_root_process(&node.node_id)?;
+    if status.agent.root_processes != 1 {
+        return Err(StoryError::RootProcesses(status.agent.root_processes).into());
+    }
     if !scenario.enrollment_is_closed() {
         return Err(StoryError::EnrollmentOpen.into());
     }

@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use nix::sys::stat::Mode;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, OwnerStatement};
 use orama_wallet::SecretKey;
-use qemu_tests::backend::Backend;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::overlay::Overlay;
 use qemu_tests::owned::OWNER;
@@ -32,11 +31,10 @@ fn a_wallet_that_only_signs_enrolls_a_node_and_unlocks_it() {
     good(genesis.run(&[&["unpack", &backup, "--into", &unpacked], &wallet[..]].concat()));
 
     let overlay = genesis.overlay();
-    // Only the process backend can fill a disk.
-    let inside = (Backend::current() == Backend::Process).then(|| genesis.machine.inside());
-    inside.iter().for_each(|inside| inside.fill_disk().or_fail());
+    let inside = genesis.machine.inside();
+    inside.fill_disk().or_fail();
     assert_eq!(decide(&overlay, 1), 200);
-    inside.iter().for_each(|inside| inside.free_disk().or_fail());
+    inside.free_disk().or_fail();
     assert_eq!(decide(&overlay, 2), 200);
     genesis.machine.power_cut().or_fail();
     drop(overlay);
