@@ -51,6 +51,10 @@ impl Counts {
         self.0.get(&kind).map_or(0, |names| names.values().sum())
     }
 
+    pub fn has_reached(&self, name: &str) -> bool {
+        self.0.values().any(|names| names.get(name).is_some_and(|count| *count > 0))
+    }
+
     pub fn never_reached(&self) -> Vec<&str> {
         self.0.values().flatten().filter(|(_, count)| **count == 0).map(|(name, _)| name.as_str()).collect()
     }

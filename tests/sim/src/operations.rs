@@ -25,6 +25,8 @@ use crate::operator::{Command, Ended, Operator, advice};
 use crate::schedule::Dice;
 use crate::world::World;
 
+pub use mishaps::FORK_PATHS;
+
 /// How long a command waits by itself; the operator then runs it again.
 const WAIT: &str = "--wait 4m";
 const WITHDRAWAL: &str = "operator withdraws a profile that a node has reverted";
@@ -103,7 +105,7 @@ impl Operations {
         world.trace().coverage().declare(Kind::Operation, Operation::ALL.iter().map(|it| it.name()));
         world.trace().coverage().declare(
             Kind::Recovery,
-            members::PATHS.into_iter().chain(mishaps::PATHS).chain(rollout::PATHS).chain([WITHDRAWAL]),
+            members::PATHS.into_iter().chain(FORK_PATHS).chain(rollout::PATHS).chain([WITHDRAWAL]),
         );
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (active, claimed, workers, counter) = Default::default();

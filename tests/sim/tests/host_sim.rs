@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use orama_sim::operations::FORK_PATHS;
 use orama_sim::run::Summary;
 
 /// In a process of its own, or the other tests would change its course.
@@ -105,13 +106,19 @@ fn the_alarm_about_an_old_snapshot_clears_once_the_node_is_unlocked() {
     assert_alarm_clears(&play(&["30:old-snapshot:0"]), "old-header");
 }
 
+/// This campaign has no time for a seed, so it only adds the runs that every campaign may need.
 #[test]
-fn the_operator_ends_a_fork_on_either_side() {
-    for (seed, path) in
-        [(4, "operator rebuilds a forked replica"), (1, "operator recovers from a forked replica")]
-    {
-        assert_reached(&play_on(3, &[&format!("30:snapshot-in-an-outage:{seed}")]), &[path]);
+fn in_every_campaign_the_operator_ends_a_fork_on_either_side() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_orama-sim"));
+    let output = command.args(["--seeds", "0..1", "--minutes", "0"]).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(!printed.contains("FAILED"), "{printed}");
+    for path in FORK_PATHS {
+        let count = printed.lines().find_map(|line| line.strip_suffix(path)?.trim().parse::<u64>().ok());
+        assert!(count.is_some_and(|count| count > 0), "{path}\n{printed}");
     }
+    // Most faults have not occurred, and that still fails a campaign.
+    assert!(printed.contains("never reached: ") && output.status.code() == Some(1), "{printed}");
 }
 
 #[test]

@@ -19,7 +19,8 @@ use crate::world::names;
 
 const KEEPS_LEADER: &str = "operator rebuilds a forked replica";
 const KEEPS_FORK: &str = "operator recovers from a forked replica";
-pub(super) const PATHS: [&str; 2] = [KEEPS_LEADER, KEEPS_FORK];
+/// The two ways in which the operator ends a fork.
+pub const FORK_PATHS: [&str; 2] = [KEEPS_LEADER, KEEPS_FORK];
 
 /// The wait after a boot that covers a reshare, and the two minutes until the old shares are deleted.
 const SHARES_DELETED: Duration = Duration::from_secs(150);

@@ -18,7 +18,7 @@ use orama_sim::run::{self, Summary};
 use orama_sim::schedule::{Action, NODES_MAX, Schedule, Step};
 
 /// Runs a whole cluster on virtual time, under faults and operations that a seed decides.
-#[derive(Parser)]
+#[derive(Clone, Parser)]
 #[command(bin_name = "cargo xtask sim", group = clap::ArgGroup::new("what").required(true))]
 struct Arguments {
     /// Run this seed.
