@@ -20,6 +20,8 @@ mod full_disk;
 mod idle;
 #[path = "host_one_service/ipfs.rs"]
 mod ipfs;
+#[path = "host_one_service/lease.rs"]
+mod lease;
 #[path = "host_one_service/links.rs"]
 mod links;
 #[path = "host_one_service/olric.rs"]
@@ -34,10 +36,14 @@ mod prepare_steps;
 mod program;
 #[path = "host_one_service/recovery.rs"]
 mod recovery;
+#[path = "host_one_service/releases.rs"]
+mod releases;
 #[path = "host_one_service/replicas.rs"]
 mod replicas;
 #[path = "host_one_service/restored_disk.rs"]
 mod restored_disk;
+#[path = "host_one_service/room.rs"]
+mod room;
 #[path = "host_one_service/rotation.rs"]
 mod rotation;
 #[path = "host_one_service/rqlite.rs"]
