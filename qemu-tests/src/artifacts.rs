@@ -35,7 +35,7 @@ pub enum Image {
     ClusterNext,
     /// And after that, for when it was rolled back.
     ClusterFixed,
-    /// Guardian, gateway, registry and rqlite, without a host and with Raft's own timeouts: too much for six emulated machines.
+    /// Guardian, gateway, registry and rqlite, without a host: too much for six emulated machines.
     Database,
     /// What comes after that.
     DatabaseNext,
@@ -55,23 +55,19 @@ pub enum Image {
     SignedNext,
     /// No services, for a disk with sectors of 4096 bytes.
     LargeSectors,
-    /// The small one with the programs and profiles of the previous release, 0.4.
+    /// The small one with the programs and profiles of the previous release.
     Previous,
     /// Guardian, gateway and registry. As the published image, it names no owner, gateway or update server.
     Generic,
     /// What comes after that.
     GenericNext,
-    /// The small one with longer Raft timeouts, for several emulated machines on few processors.
-    Patient,
-    /// The small one with the programs and profiles of release 0.2.
+    /// The small one with the programs and profiles of the oldest release that can be upgraded, 0.2.
     Oldest,
-    /// The small one with the programs and profiles of release 0.3.
-    Release03,
-    /// As in the archive: every service, and no owner, gateway or update server.
+    /// As in the archive: the workspace's version, every service, and no owner, gateway or update server.
     Published,
     /// Guardian, gateway, registry and rqlite of the previous release, without a host and with longer Raft timeouts.
     PreviousCluster,
-    /// What comes after that: the same of today's release.
+    /// What comes after that: the same services of today's release, as they ship.
     UpgradedCluster,
 }
 
@@ -90,7 +86,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 28] = [
+    pub const ALL: [Image; 26] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -113,9 +109,7 @@ impl Image {
         Image::Previous,
         Image::Generic,
         Image::GenericNext,
-        Image::Patient,
         Image::Oldest,
-        Image::Release03,
         Image::Published,
         Image::PreviousCluster,
         Image::UpgradedCluster,
@@ -128,12 +122,10 @@ impl Image {
             Image::Node | Image::Twins | Image::Storage | Image::Published => 1536,
             Image::Small
             | Image::Shipped
-            | Image::Patient
             | Image::Keeper
             | Image::BadPolicy
             | Image::Previous
             | Image::Oldest
-            | Image::Release03
             | Image::Next
             | Image::Broken => 320,
             Image::Cluster
@@ -178,7 +170,6 @@ impl Artifacts {
             Image::Twins => "twins.img",
             Image::Small => "small.img",
             Image::Shipped => "shipped.img",
-            Image::Patient => "patient.img",
             Image::Keeper => "keeper.img",
             Image::Storage => "storage.img",
             Image::Cluster => "cluster.img",
@@ -196,7 +187,6 @@ impl Artifacts {
             Image::LargeSectors => "large-sectors.img",
             Image::Previous => "previous.img",
             Image::Oldest => "oldest.img",
-            Image::Release03 => "release-03.img",
             Image::Published => "published.img",
             Image::Generic => "generic.img",
             Image::GenericNext => "generic-next.img",

@@ -39,7 +39,8 @@ const STATIC_ADDRESS: &str = "\n[network.mode.static]\naddress = \"10.0.2.15/25\
 /// Time comes from the lease, or from nowhere.
 const NO_INTERNET: &str = "\n[time]\nservers = []\n";
 
-/// Versions of test images, which scenarios name. They are unrelated to the releases of OramaOS.
+/// Versions of test images, which scenarios name. They are unrelated to the releases of OramaOS. Only the published
+/// image, which users see, has the workspace's version.
 const FIRST: &str = "0.1.0";
 const NEXT: &str = "0.2.0";
 const BROKEN: &str = "0.3.0";
@@ -73,13 +74,9 @@ const STORAGE: [&str; 6] = ["vault-guardian", "registry", "gateway", "rqlite", "
 const GATEWAY_FILE: &str = "text = '''\n";
 const NO_WAVE_PAUSE: &str = "[updates]\nwave_pause_minutes = 0\n";
 
-/// Several emulated machines on two processors stand still for seconds, which Raft would take for their death.
+/// The Raft lease of release 0.5 is 500 ms, and several emulated machines on two processors hang for longer than that.
 const PATIENT_RAFT: &str =
     r#""-raft-timeout", "4s", "-raft-election-timeout", "4s", "-raft-leader-lease-timeout", "4s", "#;
-
-/// With the short timers of process nodes, a scenario can make a node reshare five times a minute. That exceeds
-/// the default rate limit, and the disruption budget then counts the node's guardians as missing.
-const HIGH_RATE_LIMIT: &str = r#""--requests-per-minute", "600", "#;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ImagesError {
@@ -153,7 +150,7 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Res
     let debug = compiled(Purpose::Test)?;
     let is_release = |kind: &Kind| match kind {
         Kind::Shipped => true,
-        Kind::Abuse | Kind::Previous | Kind::PreviousCluster | Kind::Release03 | Kind::Oldest => false,
+        Kind::Abuse | Kind::Previous | Kind::PreviousCluster | Kind::Oldest => false,
         _ => optimised,
     };
     let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
@@ -253,9 +250,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             Some(&DATABASE[..])
         }
         Kind::Small
-        | Kind::Patient
         | Kind::Previous
-        | Kind::Release03
         | Kind::Oldest
         | Kind::Shipped
         | Kind::BadPolicy
@@ -266,14 +261,14 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     copy_profiles(&from, &policies, services)?;
     match kind {
         Kind::Twins => twins::add(&from, &policies)?,
-        Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed | Kind::Generic | Kind::GenericNext => {
-            edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
-            edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?;
-        }
-        Kind::Database | Kind::DatabaseNext => {
-            edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?
-        }
-        Kind::Patient | Kind::PreviousCluster | Kind::UpgradedCluster => {
+        Kind::Cluster
+        | Kind::ClusterNext
+        | Kind::ClusterFixed
+        | Kind::Generic
+        | Kind::GenericNext
+        | Kind::Database
+        | Kind::DatabaseNext => edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?,
+        Kind::PreviousCluster => {
             edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
             edit(&policies.join("rqlite.toml"), "arguments = [", PATIENT_RAFT)?;
         }
@@ -290,25 +285,18 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::LargeSectors
         | Kind::Metal
         | Kind::Previous
-        | Kind::Release03
+        | Kind::UpgradedCluster
         | Kind::Oldest
         | Kind::UnsignedNext
         | Kind::SignedNext => {}
     }
-    if matches!(kind, Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed) {
-        edit(&policies.join("vault-guardian.toml"), "arguments = [\"serve\", ", HIGH_RATE_LIMIT)?;
-    }
     let agent_toml = out.with_extension("agent.toml");
     let parts: &[&str] = match kind {
         Kind::Generic | Kind::GenericNext | Kind::Published => &[],
-        Kind::Previous | Kind::Release03 | Kind::Oldest => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
-        Kind::Small
-        | Kind::Patient
-        | Kind::Shipped
-        | Kind::Keeper
-        | Kind::Metal
-        | Kind::UnsignedNext
-        | Kind::SignedNext => &[AGENT_TOML, TEST_OWNER],
+        Kind::Previous | Kind::Oldest => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
+        Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::UnsignedNext | Kind::SignedNext => {
+            &[AGENT_TOML, TEST_OWNER]
+        }
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
         Kind::Cluster
         | Kind::ClusterNext
@@ -347,6 +335,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),
             Kind::BadPolicy => UNWELL.into(),
+            Kind::Published => standard.version.clone(),
             _ => FIRST.into(),
         },
         ..standard

@@ -26,7 +26,7 @@ impl Arguments {
     pub fn images(&self) -> &'static [&'static str] {
         match (self.update, self.nodes) {
             (true, _) => &["Small", "Next", "Broken"],
-            (false, Some(_)) => &["Patient"],
+            (false, Some(_)) => &["Small"],
             (false, None) => &["Node"],
         }
     }

@@ -53,7 +53,7 @@ fn a_cluster_of_the_previous_release_is_upgraded_and_rolled_back_with_its_data()
         owned.with_wallet(&["node", "update", node, "--now", "--unlock", "--wait", &wait]).or_fail();
         notes.push(add_note(&owned, &database, node, "is updated"));
     }
-    // The manual asks for this after the update. It stores rows that the previous release does not know.
+    // Today's CLI and gateway must accept the copies of the recovery files that the previous release stored.
     owned.with_wallet(&["node", "export-recovery"]).or_fail();
     check(&owned, &database, &nodes, &notes, "0.2.0");
 

@@ -19,7 +19,7 @@ use super::narrator::Narrator;
 use super::story::{Failure, Reason};
 
 /// Two processors may have to emulate all the machines.
-pub const IMAGE: Image = Image::Patient;
+pub const IMAGE: Image = Image::Small;
 /// Enough to keep the programs cached: dm-verity hashes every page that is read again.
 const MEMORY_MIB: u32 = 512;
 /// Rows that are written one by one: before the leader fails, after it, and after the snapshot.

@@ -13,6 +13,11 @@ use crate::image::ImageOptions;
 use crate::image::tool::run_visibly;
 use crate::workspace::Workspace;
 
+/// The commits of releases 0.5 and 0.2, as in `tests/compatibility`.
+const PREVIOUS: &str = "e0ec6ca5";
+const OLDEST: &str = "9ed1074";
+/// Names the commit of a release between those two, for the scenario `upgrade` to start from.
+const OTHER_RELEASE: &str = "ORAMA_TEST_RELEASE";
 /// Shared with today's images.
 const DOWNLOADS: &str = "image/cache/debian";
 const LOCK: &str = "image/debian.lock";
@@ -21,31 +26,31 @@ const PROGRAMS: [&str; 5] = ["orama-agent", "orama-init", "orama-gateway", "vaul
 #[derive(Debug, thiserror::Error)]
 pub enum PreviousError {
     #[error("cannot export commit {0}, which a shallow clone lacks until `git fetch --unshallow`")]
-    Export(&'static str, #[source] io::Error),
+    Export(String, #[source] io::Error),
     #[error("cannot compile commit {0}")]
-    Compile(&'static str, #[source] io::Error),
+    Compile(String, #[source] io::Error),
 }
 
 /// Its sources and what was built of them, kept in the target directory by commit.
 pub struct Previous {
-    commit: &'static str,
+    commit: String,
     pub source: PathBuf,
     target: PathBuf,
 }
 
 impl Previous {
-    /// `None` for an image of today's code. The commits are those of the fixtures in `tests/compatibility`.
+    /// `None` for an image of today's code.
     pub fn export(workspace: &Workspace, kind: Kind) -> Result<Option<Self>, PreviousError> {
         let commit = match kind {
-            Kind::Previous | Kind::PreviousCluster => "2e3dde62",
-            Kind::Release03 => "5761bc7",
-            Kind::Oldest => "9ed1074",
+            Kind::Previous => std::env::var(OTHER_RELEASE).unwrap_or_else(|_| PREVIOUS.into()),
+            Kind::PreviousCluster => PREVIOUS.into(),
+            Kind::Oldest => OLDEST.into(),
             _ => return Ok(None),
         };
-        let folder = workspace.target.join("previous").join(commit);
-        let failed = |error| PreviousError::Export(commit, error);
+        let folder = workspace.target.join("previous").join(&commit);
+        let failed = |error| PreviousError::Export(commit.clone(), error);
         if !folder.exists() {
-            export(workspace, commit, &folder).map_err(failed)?;
+            export(workspace, &commit, &folder).map_err(failed)?;
         }
         copy_build_facts(&workspace.root, &folder.join("source")).map_err(failed)?;
         Ok(Some(Self { commit, source: folder.join("source"), target: folder.join("target") }))
@@ -65,7 +70,7 @@ impl Previous {
         self.cargo(workspace)
             .and_then(|mut cargo| run_visibly(&mut cargo).map_err(io::Error::other))
             .and_then(|()| fs::write(done, ""))
-            .map_err(|error| PreviousError::Compile(self.commit, error))
+            .map_err(|error| PreviousError::Compile(self.commit.clone(), error))
     }
 
     fn cargo(&self, workspace: &Workspace) -> io::Result<Command> {
