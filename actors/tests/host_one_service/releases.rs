@@ -51,21 +51,11 @@ async fn a_forked_replica_keeps_its_rows_and_raises_the_alarm() {
     V0_5.copy("fork/raft.db", &data.join("raft.db"));
     cluster.set_members(&[1, 2, 3]);
     cluster.start(1, None, &[]);
-    let is_forked =
-        async || (get_json(cluster.ip(1), "/replica").await?["forked"] == true).then_some(());
+    let is_forked = async || (get_json(cluster.ip(1), "/replica").await?["forked"] == true).then_some(());
     cluster.wait("the saved conflict", is_forked).await;
     let rows = V0_5.text("expected/fork.txt");
-    cluster
-        .wait(&rows, async || {
-            differences(cluster, 1, &rows)
-                .await
-                .is_empty()
-                .then_some(())
-        })
-        .await;
-    Agent::start(cluster, 1, 3)
-        .raises("has committed writes that conflict")
-        .await;
+    cluster.wait(&rows, async || differences(cluster, 1, &rows).await.is_empty().then_some(())).await;
+    Agent::start(cluster, 1, 3).raises("has committed writes that conflict").await;
 }
 
 #[test]
@@ -73,27 +63,16 @@ fn the_agents_record_of_a_fork_bars_a_rollback() {
     let volume = tempfile::tempdir().unwrap();
     let agent = volume.path().join(AGENT_DIRECTORY);
     fs::create_dir(&agent).unwrap();
-    V0_5.copy(
-        "fork/replica-rqlite.json",
-        &agent.join("replica-rqlite.json"),
-    );
-    assert!(
-        Record::bars_rollback(volume.path())
-            .unwrap()
-            .starts_with("rqlite has forked")
-    );
+    V0_5.copy("fork/replica-rqlite.json", &agent.join("replica-rqlite.json"));
+    assert!(Record::bars_rollback(volume.path()).unwrap().starts_with("rqlite has forked"));
 }
 
 #[test]
 fn a_prepare_step_that_failed_is_still_unfinished() {
     let folder = tempfile::tempdir_in("/var/tmp").unwrap();
-    let set =
-        "import os, sys; os.setxattr(sys.argv[1], 'trusted.orama.steps', sys.argv[2].encode())";
+    let set = "import os, sys; os.setxattr(sys.argv[1], 'trusted.orama.steps', sys.argv[2].encode())";
     let mut python = Command::new("python3");
-    python
-        .args(["-c", set])
-        .arg(folder.path())
-        .arg(V0_5.text("unfinished-steps"));
+    python.args(["-c", set]).arg(folder.path()).arg(V0_5.text("unfinished-steps"));
     assert!(python.status().unwrap().success());
     // The record has the hash of the path at which the step ran.
     let data = Path::new("/srv/orama-dev/image/data/opt/orama/.orama/data/app");
