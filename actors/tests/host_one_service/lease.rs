@@ -6,7 +6,7 @@ use super::cluster::Cluster;
 use super::rqlite::{self, begin, get_json, write};
 
 const LEASE: Duration = Duration::from_millis(2500);
-/// The gateway's reads, and those with `level=weak`, rely on a lease ending before the next leader's begins.
+/// This outlasts the lease, so that a leader that is cut off has usually stepped down by then.
 const BEFORE_AN_ELECTION: Duration = Duration::from_secs(3);
 
 async fn leads(cluster: &Cluster, node: u8) -> Option<bool> {
