@@ -28,3 +28,4 @@ pub mod scenario;
 pub mod search;
 pub mod segment;
 pub mod vm;
+pub mod writer;

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
-use qemu_tests::process::Process;
 use serde_json::Value;
+
+use crate::examples::kit;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE_SECONDS: u32 = 30;
@@ -25,17 +26,8 @@ fn a_local_port_leads_to_rqlite_before_and_after_the_death_of_its_node() {
     owned.lead_through(0..3);
     owned.wait_healthy(3);
 
-    let (program, log) = (artifacts.program("orama").or_fail(), owned.fleet.folder().join("connect.log"));
-    let mut orama = owned.fleet.network().command(&program);
-    orama.args(["--json", "connect", "rqlite"]).env_clear().envs(owned.access.clone());
-    let mut orama = Process::start("orama", orama, &log).or_fail();
-    let logged = || std::fs::read_to_string(&log).or_fail();
-    let printed = || {
-        let text = logged();
-        text.lines().flat_map(serde_json::from_str::<Value>).find(|line| line["client"].is_string())
-    };
-    orama.wait_until("a local port", PATIENCE, || printed().is_some()).or_fail();
-    let printed = printed().expect("it was there");
+    let (orama, printed) = kit::connect(&owned, &["rqlite"]);
+    let logged = || std::fs::read_to_string(orama.log()).or_fail();
     assert_eq!(printed["node_id"], "node-10.0.0.1");
     for (service, why) in [("rqlite", "--listen 0"), ("registry", "no port"), ("olric", "no such service")] {
         let refused = owned.orama::<Value>(&["connect", service]).unwrap_err();
@@ -43,7 +35,7 @@ fn a_local_port_leads_to_rqlite_before_and_after_the_death_of_its_node() {
     }
 
     // As an operator would paste it.
-    let path = format!("{}:/usr/bin", program.with_file_name("").display());
+    let path = format!("{}:/usr/bin", owned.program.with_file_name("").display());
     let client = printed["client"].as_str().expect("a command");
     let shell = |owned: &OwnedCluster, line: &str| {
         let mut shell = owned.fleet.network().command("/bin/sh");

@@ -1,17 +1,18 @@
-//! The shipped examples, from Debian's packages: each runs enforced on a node through a day's events, and a
-//! profile that is learned from a start and one request survives the same work.
+//! The shipped examples, from Debian's packages: each runs enforced on three nodes of the published image through a
+//! day's events, and a profile that is learned from a start and one request survives the same work.
 
+pub mod documents;
 pub mod kit;
 mod learning;
-
-use std::time::Duration;
 
 use orama_protocol::gateway::ServiceSecret;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
+use qemu_tests::writer::Writer;
 use serde_json::Value;
 
+use self::documents::Documents;
 use self::kit::{Client, NODE};
 use crate::providers::unlock;
 
@@ -19,27 +20,29 @@ use crate::providers::unlock;
 const EXAMPLES: [&str; 5] = ["nginx", "postgres", "notes", "node", "tomcat"];
 /// These have worker processes, and can be reloaded.
 const WITH_WORKERS: [&str; 3] = ["nginx", "postgres", "notes"];
+const NODES: usize = 3;
 
 fn uid(name: &str) -> u32 {
     (3101..).zip(EXAMPLES).find_map(|(uid, example)| (example == name).then_some(uid)).expect("an example")
 }
 
 #[test]
-fn nginx_postgresql_python_and_node_live_on_a_node() {
-    live_on_a_node("examples", &EXAMPLES[..4]);
+fn nginx_postgresql_python_and_node_live_in_a_cluster() {
+    live_in_a_cluster("examples", &EXAMPLES[..4]);
 }
 
 /// Its root does not fit into one slot with the others.
 #[test]
-fn java_lives_on_a_node() {
-    live_on_a_node("examples-java", &EXAMPLES[4..]);
+fn java_lives_in_a_cluster() {
+    live_in_a_cluster("examples-java", &EXAMPLES[4..]);
 }
 
-fn live_on_a_node(run: &str, names: &[&str]) {
+fn live_in_a_cluster(run: &str, names: &[&str]) {
     let artifacts = Artifacts::from_environment().or_fail();
-    let owned = &mut OwnedCluster::prepare(&artifacts, run, Image::Generic, 1).or_fail();
+    let owned = &mut OwnedCluster::prepare(&artifacts, run, Image::Published, NODES as u8).or_fail();
     kit::unpack(owned.fleet.folder(), names);
-    kit::boot(owned, &artifacts.image(Image::Generic).or_fail(), names, 1);
+    kit::boot(owned, &artifacts.image(Image::Published).or_fail(), names, NODES);
+    kit::grow(owned, NODES, names);
     let write = |owned: &OwnedCluster, value| {
         each(owned, names, |client, name| drop(client.write(name, value).unwrap()))
     };
@@ -51,6 +54,10 @@ fn live_on_a_node(run: &str, names: &[&str]) {
     };
     each(owned, names, |client, name| client.work(name));
     write(owned, "kept");
+    // The scenario `own_data` has the client of `notes`.
+    let files = if names.contains(&"nginx") { "nginx" } else { "tomcat" };
+    let (_orama, printed) = kit::connect(owned, &[files, "--listen", "0"]);
+    let writer = Writer::start(owned, files, Documents::plain(owned, kit::listen(&printed)));
 
     let network = owned.fleet.machine(0).inside().network().or_fail();
     names.iter().for_each(|name| kit::kill_newest(&network, uid(name)));
@@ -68,16 +75,17 @@ fn live_on_a_node(run: &str, names: &[&str]) {
             std::fs::write(data.join(planted), "raise SystemExit(1)").or_fail();
         }
     }
-    owned.orama::<Value>(&["node", "command", "reboot", NODE, "--force", "--yes"]).or_fail();
-    owned.fleet.machine(0).wait_for("orama: rebooting", Duration::from_secs(300)).or_fail();
-    unlock(owned, 0, NODE);
+    kit::reboot(owned, 0);
     has_data(owned, "a reboot");
+    // Neither file server syncs what it acknowledges, so a power cut may lose the latest documents.
+    writer.finish(owned);
     owned.fleet.machine(0).power_cut().or_fail();
     owned.fleet.machine(0).power_on().or_fail();
     unlock(owned, 0, NODE);
     has_data(owned, "a power cut");
 
     let file = kit::path(owned.fleet.folder(), "all.tar");
+    owned.wait_healthy(NODES);
     owned.with_wallet(&["backup", "init"]).or_fail();
     owned.orama::<Value>(&["backup", "create", "--output", &file]).or_fail();
     write(owned, "later");

@@ -4,6 +4,7 @@
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use orama_protocol::agent::Status;
@@ -13,18 +14,23 @@ use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::backend::Backend;
 use qemu_tests::http::{Request, send};
+use qemu_tests::net::Namespace;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::{OWNER, OwnedCluster};
 use qemu_tests::process::Process;
 use qemu_tests::publisher::Publisher;
 use qemu_tests::resp::{self, Answer};
 use qemu_tests::vm::Start;
+use qemu_tests::writer::{Store, Writer};
 use serde_json::Value;
 
+use crate::examples::kit;
 use crate::providers::unlock;
 
 const TUTORIAL: &str = include_str!("../../../docs/operate/profiles.md");
 const UPDATE_URL: &str = "http://10.0.2.2:8480";
+const FIRST: &str = concat!(env!("CARGO_PKG_VERSION"), ".1");
+const SECOND: &str = concat!(env!("CARGO_PKG_VERSION"), ".2");
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Fetching, writing and reading back a release.
 const UPDATE_LIMIT: Duration = Duration::from_secs(600);
@@ -34,20 +40,21 @@ const LARGE_BYTES: usize = orama_protocol::backup::FILES_PIECE_BYTES + 1;
 #[test]
 fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_and_a_restore() {
     let artifacts = Artifacts::from_environment().or_fail();
-    // Three emulated machines would take half an hour.
-    let nodes: usize = if Backend::current() == Backend::Qemu { 1 } else { 3 };
-    let mut owned = OwnedCluster::prepare(&artifacts, "own-service", Image::Generic, nodes as u8).or_fail();
+    // Three emulated machines would take half an hour, even without the services that they do not need.
+    let (image, nodes) =
+        if Backend::current() == Backend::Qemu { (Image::Generic, 1_usize) } else { (Image::Published, 3) };
+    let mut owned = OwnedCluster::prepare(&artifacts, "own-service", image, nodes as u8).or_fail();
     let folder = owned.fleet.folder().to_owned();
     let path = |name: &str| folder.join(name).display().to_string();
     let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
-    let published = artifacts.image(Image::Generic).or_fail().display().to_string();
+    let published = artifacts.image(image).or_fail().display().to_string();
     let build =
         ["image", "build", "--from", &published, "--libraries", &debian_12(), "--service", &path("redis")];
     service(&folder, "redis", &["usr/bin/redis-server"], "audit");
     service(&folder, "node-exporter", &["usr/bin/prometheus-node-exporter"], "enforce");
 
     let built: Value =
-        owned.orama(&[&build[..], &["--version", "0.1.1", "--out", &path("1")]].concat()).or_fail();
+        owned.orama(&[&build[..], &["--version", FIRST, "--out", &path("1")]].concat()).or_fail();
     let customize = ["image", "customize", built["disk"].as_str().expect("a disk"), "--owner", &owner];
     let disk = path("customized.img");
     owned.orama::<Value>(&[&customize[..], &["--update-url", UPDATE_URL, "--out", &disk]].concat()).or_fail();
@@ -67,12 +74,13 @@ fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_an
         redis(&owned, machine, &[&[b"SET", b"home", id(machine).as_bytes()], &[b"BGSAVE"]]);
     }
     owned.told("Redis serves in audit mode");
+    let client = (nodes > 1).then(|| Keys::writer(&owned));
 
     owned.with_wallet(&["service", "mode", "redis", "enforce", "--yes"]).or_fail();
     owned.told("its profile is enforced");
 
     let _server = Publisher::start(owned.fleet.network(), &artifacts, &folder).or_fail();
-    let more = ["--service", &path("node-exporter"), "--version", "0.1.2", "--out", &path("2")];
+    let more = ["--service", &path("node-exporter"), "--version", SECOND, "--out", &path("2")];
     owned.orama::<Value>(&[&build[..], &more].concat()).or_fail();
     let release = ["release", "build", "--level", "1", "--from", &path("2"), "--to", &path("releases")];
     owned.orama::<Value>(&[&release[..], &["--signer", &owner]].concat()).or_fail();
@@ -81,13 +89,52 @@ fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_an
         owned.orama::<Value>(&["node", "update", &id(machine), "--check"]).or_fail();
     }
     for machine in (0..nodes).rev() {
-        update(&mut owned, &artifacts, machine, "0.1.2");
+        update(&mut owned, &artifacts, machine, SECOND);
         healthy(&owned, machine);
         assert_eq!(redis(&owned, machine, &[&[b"GET", b"home"]]), [text(&id(machine))]);
         assert!(metrics(&owned, machine).contains("\nnode_memory_MemTotal_bytes "));
     }
     owned.told("Redis has kept its data through a release that adds the node exporter");
+    if let Some((_orama, writer)) = client {
+        writer.finish(&owned);
+    }
     backup_and_restore(&owned, nodes, &path("all.tar"));
+}
+
+/// Redis, through `orama connect`.
+struct Keys {
+    network: Arc<Namespace>,
+    address: SocketAddr,
+    password: String,
+}
+
+impl Keys {
+    fn writer(owned: &OwnedCluster) -> (Process, Writer) {
+        let ServiceSecret { secret } = owned.orama(&["secret", "redis"]).or_fail();
+        let (orama, printed) = kit::connect(owned, &["redis", "--listen", "0"]);
+        let (network, address) =
+            (Arc::clone(owned.fleet.cluster.network()), kit::listen(&printed).parse().or_fail());
+        (orama, Writer::start(owned, "redis", Self { network, address, password: secret.expose().into() }))
+    }
+
+    fn ask(&self, command: &[&[u8]]) -> Result<Answer, String> {
+        let commands = [&[b"AUTH", self.password.as_bytes()][..], command];
+        let answers = resp::ask(&self.network, self.address, &commands, PATIENCE);
+        match answers.map_err(|error| error.to_string())?.pop().expect("an answer to each command") {
+            Answer::Error(why) => Err(why),
+            answer => Ok(answer),
+        }
+    }
+}
+
+impl Store for Keys {
+    fn write(&self, item: u64) -> Result<(), String> {
+        self.ask(&[b"SET", item.to_string().as_bytes(), b"written"]).map(drop)
+    }
+
+    fn has(&self, item: u64) -> Result<bool, String> {
+        Ok(self.ask(&[b"GET", item.to_string().as_bytes()])? == text("written"))
+    }
 }
 
 /// Each node gets its own data back, and then the last node that of the first.

@@ -12,20 +12,22 @@ use qemu_tests::process::Process;
 use qemu_tests::vm::Start;
 use serde_json::{Value, json};
 
+use crate::examples::kit;
 use crate::own_service::{debian_12, service};
 
 const NAME: &str = "app.example.com";
+const NODES: usize = 3;
 /// This machine, as nodes see it.
 const HOST: &str = "10.0.2.2";
 
 #[test]
 fn caddy_gets_a_certificate_and_answers_on_its_name_at_every_node() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "public-name", Image::Generic, 2).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "public-name", Image::Published, NODES as u8).or_fail();
     let folder = owned.fleet.folder().to_owned();
     let path = |name: &str| folder.join(name).display().to_string();
     let profile = caddy(&folder);
-    let published = artifacts.image(Image::Generic).or_fail().display().to_string();
+    let published = artifacts.image(Image::Published).or_fail().display().to_string();
     let (source, out) = (path("caddy"), path("image"));
     let build = [
         "image",
@@ -41,23 +43,22 @@ fn caddy_gets_a_certificate_and_answers_on_its_name_at_every_node() {
     ];
     let on_443 = profile.replace("[firewall]", "[firewall]\npublic_tcp = [443]");
     fs::write(path("caddy/caddy.toml"), &on_443).or_fail();
-    let refused = owned.orama::<Value>(&[&build[..], &["--version", "0.1.1"]].concat()).unwrap_err();
+    let refused = owned.orama::<Value>(&build).unwrap_err();
     assert!(refused.message().contains("gateway has TCP port 443"), "{refused}");
     fs::write(path("caddy/caddy.toml"), &profile).or_fail();
-    let built: Value = owned.orama(&[&build[..], &["--version", "0.1.1"]].concat()).or_fail();
+    let built: Value = owned.orama(&build).or_fail();
 
     let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
     let (image, disk) = (built["disk"].as_str().expect("a disk"), path("customized.img"));
     owned.orama::<Value>(&["image", "customize", image, "--owner", &owner, "--out", &disk]).or_fail();
-    for machine in 0..2 {
+    for machine in 0..NODES {
         owned.fleet.machine(machine).reflash(disk.as_ref()).or_fail();
         owned.fleet.machine(machine).start_from(Start::Firmware);
     }
     let _pebble = pebble(&owned, &folder);
-    owned.fleet.start_enrolling(0..2).or_fail();
+    owned.fleet.start_enrolling(0..NODES).or_fail();
     owned.begins().or_fail();
-    owned.joins(1).or_fail();
-    owned.wait_healthy(2);
+    kit::grow(&mut owned, NODES, &[]);
 
     let root = ["--cacert", &path("pebble.crt"), "https://127.0.0.1:15000/roots/0"];
     fs::write(path("root.crt"), owned.wait("Pebble", || curl(&owned, &root))).or_fail();
@@ -66,7 +67,9 @@ fn caddy_gets_a_certificate_and_answers_on_its_name_at_every_node() {
         curl(&owned, &["--cacert", &path("root.crt"), "--resolve", &at, &format!("https://{name}/")])
     };
     assert_eq!(owned.wait("a certificate", || get(NAME, 0)), "hello from node-10.0.0.1");
-    assert_eq!(get(NAME, 1).as_deref(), Ok("hello from node-10.0.0.1"));
+    for machine in 1..NODES {
+        assert_eq!(get(NAME, machine).as_deref(), Ok("hello from node-10.0.0.1"));
+    }
     assert!(get("other.example.com", 0).unwrap_err().contains("certificate"));
 
     for (revised, port) in [(on_443, 443), (profile.replace("${wg_ip}:8443", "${wg_ip}:4011"), 4011)] {

@@ -38,11 +38,13 @@ seccomp = { mode = "enforce", sets = ["base", "files", "daemon", "workers"] }
 #[test]
 fn a_python_application_with_a_credential_keeps_its_rows_through_a_power_cut() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let machines = if Backend::current() == Backend::Qemu { 1 } else { 2 };
-    let owned = &mut OwnedCluster::prepare(&artifacts, "web-app", Image::Generic, machines).or_fail();
+    // An emulated machine runs every shipped service in the scenario `tutorial`, and has no time for both.
+    let (image, machines) =
+        if Backend::current() == Backend::Qemu { (Image::Generic, 1) } else { (Image::Published, 2) };
+    let owned = &mut OwnedCluster::prepare(&artifacts, "web-app", image, machines).or_fail();
     kit::unpack(owned.fleet.folder(), &SERVICES);
     fs::write(owned.fleet.folder().join("notes/world.toml"), JOB).or_fail();
-    kit::boot(owned, &artifacts.image(Image::Generic).or_fail(), &SERVICES, machines.into());
+    kit::boot(owned, &artifacts.image(image).or_fail(), &SERVICES, machines.into());
     kit::healthy(owned, NODE, &SERVICES);
     answers_with(owned, "wrong", "401");
     a_job_sees_the_same_as_under_policy_run(owned);

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -12,12 +13,19 @@ use orama_wallet::SecretKey;
 use qemu_tests::net::Namespace;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::process::Process;
 use qemu_tests::vm::Start;
 use serde_json::Value;
 
+use crate::providers::unlock;
+
 pub const NODE: &str = "node-10.0.0.1";
 pub const TOKEN: &str = "first-token-4f1c";
-const PUBLIC_NAME: &str = "notes.example.com";
+pub const PUBLIC_NAME: &str = "notes.example.com";
+const UPDATE_URL: &str = "http://10.0.2.2:8480";
+/// The limit for a node to stop all its services, and for `orama connect` to open its port.
+const PATIENCE: Duration = Duration::from_secs(300);
+const HTTP_PORTS: [(&str, u16); 3] = [("node", 8081), ("tomcat", 8082), ("nginx", 8083)];
 
 pub fn output(command: &mut Command) -> Result<String, String> {
     let output = command.output().or_fail();
@@ -56,15 +64,27 @@ pub fn unpack(folder: &Path, names: &[&str]) {
     fs::write(folder.join("token"), format!("{TOKEN} \r\n")).or_fail();
 }
 
+fn owner() -> String {
+    SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string()
+}
+
+/// Adds the services to the published image, and returns the disk image in the folder `out`.
+fn build(owned: &OwnedCluster, published: &Path, names: &[&str], out: &str, more: &[&str]) -> String {
+    let folder = owned.fleet.folder();
+    let services = Vec::from_iter(names.iter().map(|name| format!("--service={}", path(folder, name))));
+    let (from, out) = (published.to_str().expect("a path"), path(folder, out));
+    let mut build = vec!["image", "build", "--from", from, "--out", &out];
+    build.extend(services.iter().map(String::as_str).chain(more.iter().copied()));
+    owned.orama::<Value>(&build).or_fail()["disk"].as_str().expect("a disk").to_owned()
+}
+
 /// Adds the services to the published image, boots all machines from it and enrolls the first.
 pub fn boot(owned: &mut OwnedCluster, published: &Path, names: &[&str], machines: usize) {
     let folder = owned.fleet.folder().to_owned();
-    let mut build = vec!["image", "build", "--from", published.to_str().expect("a path"), "--out", "image"];
-    build.extend(names.iter().flat_map(|name| ["--service", name]));
-    println!("{}", owned.printed(&build));
-    let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
-    let (image, disk) = (path(&folder, "image/oramaos-v0.1.0.1-amd64.img"), path(&folder, "customized.img"));
-    owned.orama::<Value>(&["image", "customize", &image, "--owner", &owner, "--out", &disk]).or_fail();
+    let (image, disk) = (build(owned, published, names, "image", &[]), path(&folder, "customized.img"));
+    let customize =
+        ["image", "customize", &image, "--owner", &owner(), "--update-url", UPDATE_URL, "--out", &disk];
+    owned.orama::<Value>(&customize).or_fail();
     enlarge(disk.as_ref());
     for machine in 0..machines {
         let machine = owned.fleet.machine(machine);
@@ -79,6 +99,58 @@ pub fn boot(owned: &mut OwnedCluster, published: &Path, names: &[&str], machines
             .with_wallet(&["service", "credential", "notes", name, "--file", &path(&folder, name), "--yes"])
             .or_fail();
     }
+}
+
+/// Enrolls the next machines until the cluster has so many nodes, each with these services.
+pub fn grow(owned: &mut OwnedCluster, nodes: usize, names: &[&str]) {
+    for machine in 1..nodes {
+        let node = owned.joins(machine).or_fail();
+        healthy(owned, &node, names);
+    }
+    owned.lead_through(0..nodes);
+    owned.wait_healthy(nodes);
+}
+
+/// Reboots one of the machines that were enrolled in order, and unlocks it with the wallet.
+pub fn reboot(owned: &mut OwnedCluster, machine: usize) {
+    let node = format!("node-10.0.0.{}", machine + 1);
+    owned.orama::<Value>(&["node", "command", "reboot", &node, "--yes"]).or_fail();
+    owned.fleet.machine(machine).wait_for("orama: rebooting", PATIENCE).or_fail();
+    unlock(owned, machine, &node);
+}
+
+/// Releases the same services again, and updates all nodes. A `Publisher` must serve the run's folder.
+pub fn update(owned: &OwnedCluster, published: &Path, names: &[&str]) {
+    let version = concat!(env!("CARGO_PKG_VERSION"), ".2");
+    build(owned, published, names, "next", &["--version", version]);
+    let [from, to] = ["next", "releases"].map(|name| path(owned.fleet.folder(), name));
+    let release =
+        ["release", "build", "--level", "1", "--sign", "--signer", &owner(), "--from", &from, "--to", &to];
+    owned.with_wallet(&release).or_fail();
+    owned.with_wallet(&["node", "update", "--all", "--now", "--unlock", "--wait", "30m"]).or_fail();
+    owned.wait_report("the new release", |report| {
+        report.nodes.iter().all(|node| node.healthy && node.version == version)
+    });
+}
+
+/// Starts `orama connect` with these arguments, and returns it with what it printed about its port.
+pub fn connect(owned: &OwnedCluster, arguments: &[&str]) -> (Process, Value) {
+    let log = tempfile::Builder::new().prefix("connect-").suffix(".log").tempfile_in(owned.fleet.folder());
+    let log = log.or_fail().into_temp_path().keep().or_fail();
+    let mut orama = owned.fleet.network().command(&owned.program);
+    orama.args(["--json", "connect"]).args(arguments).env_clear().envs(owned.access.clone());
+    let mut orama = Process::start("orama", orama, &log).or_fail();
+    let printed = || {
+        let text = fs::read_to_string(&log).or_fail();
+        text.lines().flat_map(serde_json::from_str::<Value>).find(|line| line["listen"].is_string())
+    };
+    orama.wait_until("a local port", PATIENCE, || printed().is_some()).or_fail();
+    (orama, printed().expect("it was there"))
+}
+
+/// Returns the local address and port that `connect` printed.
+pub fn listen(printed: &Value) -> String {
+    printed["listen"].as_str().expect("an address").to_owned()
 }
 
 /// A backup needs room for a copy of the database, and a process node does not grow its data partition.
@@ -197,8 +269,8 @@ impl Client<'_> {
             "-H",
             &format!("Authorization: Bearer {}", self.token),
         ]);
-        match ["nginx", "node", "tomcat"].iter().position(|name| *name == service) {
-            Some(offset) => curl.arg(format!("http://{}:{}/{service}", self.address, 8080 + offset)),
+        match HTTP_PORTS.iter().find(|(name, _)| *name == service) {
+            Some((_, port)) => curl.arg(format!("http://{}:{port}/{service}", self.address)),
             None => curl
                 .args(["--cacert", &path(self.folder, "tls"), "--connect-to", &format!("::{}", self.public)])
                 .arg(format!("https://{PUBLIC_NAME}/note")),
