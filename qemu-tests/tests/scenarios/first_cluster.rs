@@ -48,6 +48,12 @@ fn answers(checkout: &Checkout, printed: &str) {
     let json = |command| serde_json::from_str::<Value>(&run(command)).expect(command);
     let overview = run(overview);
     assert!(overview.contains("3 of 3 nodes healthy"), "{overview}");
+    assert!(overview.contains(concat!(" ", env!("CARGO_PKG_VERSION"), " ")), "{overview}");
+    assert_eq!(
+        checkout.run(&format!("{export}; {status} 2>&1 >/dev/null")),
+        "",
+        "curl shows a progress meter"
+    );
     assert_eq!(json(status)["node_id"], "node-10.0.0.1");
     let restarted = json(restart);
     assert_eq!(restarted["status"], "restarted", "{restarted}");

@@ -181,7 +181,8 @@ impl Cluster {
             ("noproxy", GATEWAY.to_owned()),
             ("header", format!("Authorization: Bearer {}", key.trim())),
         ];
-        self.write(CURL_OPTIONS, &options.map(|(name, value)| format!("{name} = {value:?}\n")).concat())
+        let options = options.map(|(name, value)| format!("{name} = {value:?}\n")).concat();
+        self.write(CURL_OPTIONS, &format!("silent\nshow-error\n{options}"))
     }
 
     fn environment_folder(&self, state: &State) -> Result<Option<PathBuf>, Failure> {
