@@ -243,7 +243,7 @@ fn seek(
     loop {
         let known = lock(nodes).clone();
         let mut next: VecDeque<_> = known.last.into_iter().chain(known.configured).collect();
-        if orama_runtime::elapsed(began) > patience * 3 / 10 {
+        if orama_runtime::elapsed(began) > patience / 2 {
             next.extend(known.spare);
         }
         let mut asked = BTreeSet::new();
