@@ -1,4 +1,5 @@
-//! docs/runbooks/disk-full.md, as written: rqlite fills its quota, and the operator raises that and deletes rows.
+//! docs/runbooks/disk-full.md, as written: rqlite fills its quota and still starts, and the operator raises the
+//! quota and deletes rows.
 
 use std::time::Instant;
 
@@ -45,10 +46,17 @@ fn a_full_database_takes_writes_again_with_a_higher_quota_and_has_lost_none() {
     assert!(acknowledged < 34, "the quota does not hold");
     assert!(operator.show(&["node", "inspect", "disks", id]).or_fail().contains("rqlite"));
 
+    // A start rebuilds the database, within the quota that the previous process has used up.
+    assert_eq!(operator.command(id, "restart", Some("rqlite")).or_fail()["status"], "restarted");
+    let count = || {
+        let answer = database.query(node.address, "SELECT count(*) FROM kept").ok()?;
+        (answer.status == 200).then(|| answer.json()["results"][0]["values"][0][0].as_u64())?
+    };
+    until(|| count() >= Some(acknowledged));
+
     apply(&scenario, &operator.show(&["config", "get"]).or_fail().replace("32MiB", "70%"));
     until(|| runs(ROW));
-    let rows = database.query(node.address, "SELECT count(*) FROM kept").or_fail().json();
-    assert!(rows["results"][0]["values"][0][0].as_u64() > Some(acknowledged), "{acknowledged}: {rows}");
+    assert!(count() > Some(acknowledged), "{acknowledged} rows were acknowledged before the last");
 
     assert!(runs("DELETE FROM kept") && runs("VACUUM"));
     let has_room = |status: &Status| status.healthy && !is_full(status);

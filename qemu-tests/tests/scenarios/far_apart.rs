@@ -1,6 +1,7 @@
 //! Six nodes with a round trip of 300 ms between any two, and 1 % loss in each direction. They enroll, update, lose
 //! the leader of each database and then all power, while a client on every node writes. The operator is near them all.
-//! The scenario also prints the figures of docs/reference/benchmarks.md, and judges none of them.
+//! Both leaders must last while only a bare quorum runs. The scenario also prints the figures of
+//! docs/reference/benchmarks.md, and judges none of them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(300);
 const LOSS_ONE_IN: u64 = 100;
 const INTERFACE: &str = "far";
 const OUTAGE: Duration = Duration::from_secs(10);
-/// Names the minutes without a fault in which elections are counted. The default is one.
+/// Names the minutes for which the leaders must last. The default is one.
 const QUIET_VARIABLE: &str = "ORAMA_QUIET_MINUTES";
 
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +37,7 @@ const GROUPS: [Group; 2] = [Group::Rqlite, Group::Registry];
 fn a_cluster_works_between_continents() {
     let mut cluster = Cluster::start_with("far-apart", NODES, move_apart);
     assert_distant(&cluster.members[0], &cluster.members[1]);
-    count_elections(&cluster);
+    keep_leaders_with_a_bare_quorum(&mut cluster);
     time_status(&mut cluster);
     for group in GROUPS {
         let leader = leader(&cluster, group);
@@ -96,20 +97,24 @@ fn leader(cluster: &Cluster, group: Group) -> usize {
     cluster.owned.wait("a leader", || cluster.members.iter().position(leads).ok_or(group))
 }
 
-fn count_elections(cluster: &Cluster) {
+/// With two of five voters off, a leader needs an answer from each of the others within its lease.
+fn keep_leaders_with_a_bare_quorum(cluster: &mut Cluster) {
     let minutes: u64 = std::env::var(QUIET_VARIABLE).map_or(1, |text| text.parse().or_fail());
-    let term = |group| {
-        let raft = raft_status(&cluster.members[leader(cluster, group)], group).unwrap();
-        raft["term"].as_u64().expect("a term")
+    let raft_of_leader = |cluster: &Cluster, group| {
+        let place = leader(cluster, group);
+        (place, raft_status(&cluster.members[place], group).unwrap()["term"].as_u64().expect("a term"))
     };
-    let before = GROUPS.map(term);
-    std::thread::sleep(Duration::from_secs(60 * minutes));
-    for (group, before) in GROUPS.into_iter().zip(before) {
-        let elections = term(group) - before;
-        cluster
-            .owned
-            .told(&format!("{group:?} had {elections} elections in {minutes} min, after term {before}"));
-    }
+    let before = GROUPS.map(|group| raft_of_leader(cluster, group));
+    let only_votes = |place: &usize| {
+        let votes = |group| raft_status(&cluster.members[*place], group).unwrap()["voter"] == true;
+        GROUPS.into_iter().all(votes) && before.iter().all(|(leader, _)| leader != place)
+    };
+    let off = Vec::from_iter((0..NODES).filter(only_votes).take(2));
+    assert_eq!(off.len(), 2, "too few nodes vote in both groups");
+    cluster.note(format!("the voters at places {off:?} are off for {minutes} min"));
+    cluster.suffer(&[Fault::PowerCut(off)], Duration::from_secs(60 * minutes));
+    assert_eq!(GROUPS.map(|group| raft_of_leader(cluster, group)), before, "the leaders and their terms");
+    cluster.check();
 }
 
 /// Prints the median of three runs through each node's gateway.

@@ -12,6 +12,7 @@ use qemu_tests::vm::Start;
 use serde_json::Value;
 
 use crate::six_nodes::cluster::Six;
+use crate::six_nodes::header::SealedKey;
 
 const SIX: [usize; 6] = [0, 1, 2, 3, 4, 5];
 /// For each node: fetching under emulation, a reboot, the trial, and the reshare that follows.
@@ -31,6 +32,7 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     six.owned.fleet.start_enrolling(0..6).or_fail();
     six.owned.begins().or_fail();
     six.ids.push("node-10.0.0.1".into());
+    let sealed = SealedKey::in_header_of(&mut six.owned.fleet, 0);
     SIX[1..].iter().for_each(|machine| six.join(*machine));
     six.owned.lead_through(SIX);
     six.wait_split(&SIX, 3, 5);
@@ -40,10 +42,11 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
         // A paused node does not look for releases by itself.
         six.owned.orama::<Value>(&["node", "update", id, "--pause"]).or_fail();
     }
+    sealed.is_gone(&mut six.owned.fleet, 0);
     // All nodes are ready when the rollout begins, so only the gateway keeps their reboots apart.
     six.owned.orama::<Value>(&["node", "update", "--all", "--pause"]).or_fail();
     publisher.publish(Image::ClusterNext).or_fail();
-    fetch_one_by_one(&mut six);
+    fetch_together(&mut six);
     six.owned.orama::<Value>(&["node", "update", "--all", "--resume"]).or_fail();
     for count in 1..=SIX.len() {
         let back = wait_updated(&mut six, count);
@@ -54,18 +57,28 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     six.share_a_database(&SIX);
     six.wait_split(&SIX, 3, 5);
     assert_eq!(six.owned.wait_healthy(SIX.len()).alarms.len(), 0);
+
+    // Each node serves the others' shares before its own volume is open.
+    six.owned.fleet.power_cut().or_fail();
+    // Processes share the clock of their host.
+    if Backend::current() == Backend::Qemu {
+        six.owned.fleet.machine(4).set_clock_ahead(Duration::from_secs(3600));
+    }
+    six.come_back(&SIX);
+    six.share_a_database(&SIX);
 }
 
-/// Resumes each paused node, which makes it fetch the release. The emulated machines share the host's
-/// processors, so simultaneous fetches can leave the registry's leader too little time to keep its lease.
-fn fetch_one_by_one(six: &mut Six) {
+/// Resumes the paused nodes, which makes them all fetch the release at once. The cluster takes writes meanwhile.
+fn fetch_together(six: &mut Six) {
+    for id in &six.ids {
+        six.owned.orama::<Value>(&["node", "update", id, "--resume"]).or_fail();
+    }
     let limit = six.owned.fleet.host_time(NODE_LIMIT);
     for machine in SIX {
-        six.owned.orama::<Value>(&["node", "update", &six.ids[machine], "--resume"]).or_fail();
+        six.share_a_database(&[machine]);
         six.owned.fleet.machine(machine).wait_for(HAS_FETCHED, limit).or_fail();
-        six.owned.told(&format!("{} has fetched the release", six.ids[machine]));
-        six.owned.wait_healthy(SIX.len());
     }
+    six.owned.told("all nodes have fetched the release");
 }
 
 fn wait_release(six: &Six, machine: usize, version: &str) {
