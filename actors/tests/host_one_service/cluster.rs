@@ -80,9 +80,7 @@ impl Cluster {
             is_unprivileged: false,
         };
         // An earlier run may have had the same addresses, and tests search the logs.
-        for node in 0..=u8::MAX {
-            let _absent = fs::remove_file(cluster.log(node));
-        }
+        cluster.remove_logs();
         cluster
     }
 
@@ -214,6 +212,12 @@ impl Cluster {
         format!("{TEMPORARY}/{}-{}.log", self.service, self.network.address(node))
     }
 
+    fn remove_logs(&self) {
+        for node in 0..=u8::MAX {
+            let _absent = fs::remove_file(self.log(node));
+        }
+    }
+
     /// Waits until the node has logged this text twice more, so that a whole attempt lies between the two.
     pub async fn logs_twice(&self, node: u8, text: &str) {
         let count = || String::from_utf8_lossy(&fs::read(self.log(node)).unwrap()).matches(text).count();
@@ -263,6 +267,9 @@ impl Drop for Cluster {
         }
         if self.is_unprivileged {
             let _status = umount2(&self.program, MntFlags::MNT_DETACH);
+        }
+        if !std::thread::panicking() {
+            self.remove_logs();
         }
     }
 }

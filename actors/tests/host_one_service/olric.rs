@@ -34,7 +34,7 @@ fn start_with(cluster: &Cluster, node: u8, more: &[(&str, &str)]) {
     let image = Path::new(env!("CARGO_MANIFEST_DIR")).join("../image/olric/olric.yaml");
     let text = fs::read_to_string(image).unwrap().replace("bindAddr: 0.0.0.0", &ip);
     let text: Vec<&str> = text.lines().filter(|line| !line.contains("interface: orama0")).collect();
-    let config = format!("{TEMPORARY}/olric-{}.yaml", cluster.ip(node));
+    let config = format!("{}.yaml", cluster.volume(node).display());
     fs::write(&config, text.join("\n")).unwrap();
     cluster.start(node, None, &[more, &[("OLRIC_SERVER_CONFIG", &config)]].concat());
 }

@@ -105,7 +105,7 @@ async fn it_finds_a_live_control_plane_node_and_follows_failures_and_demotions()
     let mesh = Mesh::start(&[1, 2, 3, WORKER]).await;
     // 1 is frozen, 2 is off, and 8 is no control-plane node.
     let (_frozen, third, _worker) = (mesh.listen(1).await, mesh.leader(3).await, mesh.leader(8).await);
-    assert_eq!(mesh.greet().await, format!("3: {CALLER} through 127.63.1.9"));
+    assert_eq!(mesh.greet().await, format!("3: {CALLER} through {}", mesh.at(WORKER).ip()));
     third.abort();
     third.await.unwrap_err();
     let _second = mesh.leader(2).await;
@@ -131,7 +131,7 @@ async fn the_leader_learns_the_caller_through_a_worker_and_a_follower() {
     // The worker keeps the node that it found while the leader was off.
     assert_eq!(mesh.greet().await, "");
     let _leader = mesh.leader(1).await;
-    assert_eq!(mesh.greet().await, format!("1: {CALLER} through 127.63.2.9 through 127.63.2.2"));
+    assert_eq!(mesh.greet().await, format!("1: {CALLER} through {} through {own}", mesh.at(WORKER).ip()));
 }
 
 #[actix_web::test]
