@@ -283,8 +283,10 @@ pub fn trusting(certificate: &Path) -> Client {
     // WebSockets need HTTP/1.1. Not `max_http_version`: it throws this whole configuration away.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let tcp = actix_tls::connect::Connector::new(Resolver::custom(Loopback)).service();
+    // No connection is used twice: the gateway may close an idle one just as the next request is sent.
+    let connector = Connector::new().connector(tcp).conn_keep_alive(std::time::Duration::ZERO);
     Client::builder()
-        .connector(Connector::new().connector(tcp).rustls_0_23(Arc::new(config)))
+        .connector(connector.rustls_0_23(Arc::new(config)))
         .timeout(std::time::Duration::from_secs(60))
         .disable_redirects()
         .finish()
