@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::zombie_processes, reason = "a child that nobody waits for is what is tested")]
+    #[allow(clippy::zombie_processes, reason = "a child that nobody waits for is what is tested")]
     fn a_real_orphan_is_collected_and_an_owned_child_is_not_stolen() {
         let me = std::process::id() as i32;
         // The real /proc also lists the children of other tests, which a scan would take from them.
