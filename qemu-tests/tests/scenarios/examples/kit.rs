@@ -127,7 +127,7 @@ pub fn update(owned: &OwnedCluster, published: &Path, names: &[&str]) {
     let release =
         ["release", "build", "--level", "1", "--sign", "--signer", &owner(), "--from", &from, "--to", &to];
     owned.with_wallet(&release).or_fail();
-    owned.with_wallet(&["node", "update", "--all", "--now", "--unlock", "--wait", "30m"]).or_fail();
+    owned.printed_with_wallet(&["node", "update", "--all", "--now", "--unlock", "--wait", "30m"]);
     owned.wait_report("the new release", |report| {
         report.nodes.iter().all(|node| node.healthy && node.version == version)
     });
