@@ -60,9 +60,10 @@ async fn our_guardian_gets_only_the_plain_copy() {
 /// The expected identity was computed with Python's `cryptography`.
 #[actix::test]
 async fn the_signed_identity_never_changes_and_differs_between_guardians() {
-    let fixed = Upstream::start_at(guardians::ip(0), Version::Current).await;
-    for (guardian, is_expected) in [(fixed, true), (Upstream::start(Version::Current).await, false)] {
-        GuardianClient::for_node(&key(), 10106).put(guardian.ip, NAME, 1, b"share").await.unwrap();
+    let port = orama_testing::net::reserved_port();
+    for (ip, is_expected) in [(guardians::ip(0), true), (guardians::ip(1), false)] {
+        let guardian = Upstream::start_at(ip, port, Version::Current).await;
+        GuardianClient::for_node(&key(), port).put(ip, NAME, 1, b"share").await.unwrap();
         let ((identity, _), _) = guardian.state().secrets.pop_first().unwrap();
         let expected = "b799c642b44247cc515846157cc47e49a073179b95b6db068511892c4e45e241";
         assert_eq!(identity == expected, is_expected);

@@ -77,23 +77,32 @@ struct Request {
     body: Vec<u8>,
 }
 
+impl Version {
+    fn port(self) -> u16 {
+        if self == Self::Old { 7500 } else { 10106 }
+    }
+}
+
 impl Upstream {
     /// The ports are fixed, so each stand-in takes a loopback address of its own.
     pub async fn start(version: Version) -> Self {
-        Self::start_at(orama_testing::net::reserved_address(), version).await
+        Self::start_at(orama_testing::net::reserved_address(), version.port(), version).await
     }
 
-    pub async fn start_at(ip: Ipv4Addr, version: Version) -> Self {
+    pub async fn start_at(ip: Ipv4Addr, port: u16, version: Version) -> Self {
         let state = State { unix_seconds: 1_000_000_000, ..State::default() };
         let mut guardian = Self { ip, state: Rc::new(RefCell::new(state)), server: None };
-        guardian.restart_as(version).await;
+        guardian.listen(port, version).await;
         guardian
     }
 
     /// Restarts as this version, keeping the secrets but resetting the sessions and the rate limit.
     pub async fn restart_as(&mut self, version: Version) {
         self.stop().await;
-        let port = if version == Version::Old { 7500 } else { 10106 };
+        self.listen(version.port(), version).await;
+    }
+
+    async fn listen(&mut self, port: u16, version: Version) {
         let listener = TcpListener::bind((self.ip, port)).await.unwrap();
         self.state().version = version;
         self.state().tokens.clear();
