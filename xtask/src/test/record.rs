@@ -25,7 +25,7 @@ pub struct Tree(pub u64);
 /// Hashes of the files that git does not ignore, committed or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Files {
-    /// Covers the names of all files, and the content of all but the pages.
+    /// Covers all files but the pages.
     pub code: u64,
     pub pages: BTreeMap<String, u64>,
 }
@@ -41,12 +41,12 @@ impl Files {
             let path = root.join(OsStr::from_bytes(name));
             // Git lists a deleted file until the deletion is staged.
             let Ok(metadata) = path.symlink_metadata() else { continue };
-            (name, metadata.mode() & 0o100, fs::read_link(&path).ok()).hash(&mut code);
-            let (name, content) = (String::from_utf8_lossy(name), hash(fs::read(&path).ok()));
+            let file = hash((name, metadata.mode() & 0o100, fs::read_link(&path).ok(), fs::read(&path).ok()));
+            let name = String::from_utf8_lossy(name);
             if prose::is_page(&name) {
-                pages.insert(name.into_owned(), content);
+                pages.insert(name.into_owned(), file);
             } else {
-                content.hash(&mut code);
+                file.hash(&mut code);
             }
         }
         Some(Self { code: code.finish(), pages })
@@ -191,7 +191,10 @@ mod tests {
         fs::remove_file(root.join("a")).unwrap();
         assert_eq!(Files::of(root), Some(without));
 
+        let without = Files::of(root).unwrap();
         let (before, after) = (with("page.md", "1"), with("page.md", "2"));
+        assert_eq!(without.tree(&Pages::default()), before.tree(&Pages::default()));
+        assert_ne!(without.tree(&Pages::all()), before.tree(&Pages::all()));
         assert_eq!(before.tree(&Pages::default()), after.tree(&Pages::default()));
         assert_ne!(before.tree(&Pages::all()), after.tree(&Pages::all()));
         assert_ne!(with("a", "3").tree(&Pages::default()), after.tree(&Pages::default()));
