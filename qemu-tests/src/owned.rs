@@ -225,6 +225,19 @@ impl OwnedCluster {
         }
     }
 
+    /// Reads a route of this machine's gateway with the first API key, for replies that no command prints.
+    pub fn get(&self, machine: usize, path: &str) -> Result<String, String> {
+        let file = |name| &self.access.iter().find(|(variable, _)| *variable == name).expect(name).1;
+        let key = std::fs::read_to_string(file("ORAMA_API_KEY_FILE")).or_fail();
+        let mut curl = self.fleet.network().command("/usr/bin/curl");
+        curl.env_clear().args(["-sSf", "--max-time", "120", "--cacert", file("ORAMA_CA")]);
+        curl.args(["--oauth2-bearer", key.trim()]);
+        curl.args(["--connect-to", &format!("::{}:443", self.fleet.public_address(machine))]);
+        let output = curl.arg(format!("https://gateway.orama.internal{path}")).output().or_fail();
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+    }
+
     /// Also of a cluster that is not well, or has a node that was too busy to answer.
     pub fn report(&self) -> Result<FleetReport, OperatorError> {
         self.run(&["monitor", "report"], &[0, 1])

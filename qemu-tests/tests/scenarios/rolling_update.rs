@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use orama_protocol::replicas::{NODE_REPLICAS_PATH, ReplicaSurvey};
 use orama_protocol::update::UpdateState;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::backend::Backend;
@@ -68,8 +69,10 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
     six.share_a_database(&SIX);
 }
 
-/// Resumes the paused nodes, which makes them all fetch the release at once. The cluster takes writes meanwhile.
+/// Resumes the paused nodes, which makes them all fetch the release at once. The registry keeps its leader and takes
+/// writes meanwhile.
 fn fetch_together(six: &mut Six) {
+    let before = registry_leader_and_term(six);
     for id in &six.ids {
         six.owned.orama::<Value>(&["node", "update", id, "--resume"]).or_fail();
     }
@@ -78,7 +81,18 @@ fn fetch_together(six: &mut Six) {
         six.share_a_database(&[machine]);
         six.owned.fleet.machine(machine).wait_for(HAS_FETCHED, limit).or_fail();
     }
+    assert_eq!(registry_leader_and_term(six), before, "the registry has had an election");
     six.owned.told("all nodes have fetched the release");
+}
+
+fn registry_leader_and_term(six: &Six) -> (String, u64) {
+    let path = format!("{NODE_REPLICAS_PATH}?node_id={}", six.ids[0]);
+    six.owned.wait("the registry's leader", || {
+        let survey: ReplicaSurvey = serde_json::from_str(&six.owned.get(0, &path)?).or_fail();
+        let group = survey.groups.iter().find(|group| group.service == "registry").expect("the registry");
+        let leader = group.leader().and_then(|id| Some((id.clone(), group.state(id)?.position.term)));
+        leader.ok_or_else(|| format!("{group:?}"))
+    })
 }
 
 fn wait_release(six: &Six, machine: usize, version: &str) {

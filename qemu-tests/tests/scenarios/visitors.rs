@@ -123,21 +123,7 @@ fn ask(mut stream: &TcpStream, request: &[u8]) {
 }
 
 fn print_memory(owned: &OwnedCluster, when: &str) {
-    let [authority, key_file] = [1, 2].map(|index| owned.access[index].1.as_str());
-    let key = fs::read_to_string(key_file).or_fail();
-    let mut curl = owned.fleet.network().command("/usr/bin/curl");
-    curl.env_clear().args([
-        "-sSf",
-        "--max-time",
-        "120",
-        "--cacert",
-        authority,
-        "--oauth2-bearer",
-        key.trim(),
-    ]);
-    curl.args(["--connect-to", &format!("::{}:443", owned.fleet.public_address(0))]);
-    let url = format!("https://gateway.orama.internal/v1/node/metrics?node_id={NODE}");
-    let metrics = kit::output(curl.arg(url)).unwrap();
+    let metrics = owned.get(0, &format!("/v1/node/metrics?node_id={NODE}")).unwrap();
     let sample = metrics
         .lines()
         .find_map(|line| line.strip_prefix("orama_service_memory_bytes{service=\"gateway\"} "));
