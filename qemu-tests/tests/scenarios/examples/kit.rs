@@ -153,8 +153,8 @@ pub fn listen(printed: &Value) -> String {
     printed["listen"].as_str().expect("an address").to_owned()
 }
 
-/// A backup needs room for a copy of the database, and a process node does not grow its data partition.
-fn enlarge(disk: &Path) {
+/// A backup or a download needs room on the volume, and a process node does not grow its data partition.
+pub fn enlarge(disk: &Path) {
     fs::File::options().write(true).open(disk).and_then(|file| file.set_len(5 << 29)).or_fail();
     let script = disk.with_extension("sfdisk");
     fs::write(&script, ",1GiB\n").or_fail();
