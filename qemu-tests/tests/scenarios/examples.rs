@@ -54,7 +54,7 @@ fn live_in_a_cluster(run: &str, names: &[&str]) {
     };
     each(owned, names, |client, name| client.work(name));
     write(owned, "kept");
-    // The scenario `own_data` has the client of `notes`.
+    // The writer uses a file server here, since the scenario `own_data` runs one against `notes`.
     let files = if names.contains(&"nginx") { "nginx" } else { "tomcat" };
     let (_orama, printed) = kit::connect(owned, &[files, "--listen", "0"]);
     let writer = Writer::start(owned, files, Documents::plain(owned, kit::listen(&printed)));

@@ -34,7 +34,8 @@ fn every_acknowledged_note_stays_readable_through_reboots_a_backup_a_replacement
     kit::boot(owned, &published, &SERVICES, NODES + 1);
     kit::grow(owned, NODES, &SERVICES);
     only_one_copy_is_reached(owned, 0..NODES, [FIRST, SECOND]);
-    // From here on, only what the nodes have stored and tell each other leads to the second node.
+    // The default serving node is the first. After this step it is the second, so a node that forgets its stored
+    // choice sends the client to the wrong copy.
     choose_the_second_node_while_the_first_is_off(owned);
     let writer = Writer::start(owned, "notes", Documents::at_public_name(owned, 0..=NODES));
 
@@ -122,7 +123,7 @@ fn change_the_certificate(owned: &OwnedCluster) {
     owned.with_wallet(&["service", "credential", "notes", "tls", "--file", &new, "--yes"]).or_fail();
 }
 
-/// The status names the copies, and the alarm's commands end it.
+/// Checks that `orama status` names the nodes with a copy, and that the commands in the alarm's text clear the alarm.
 fn follow_the_alarm(owned: &OwnedCluster) {
     let alarms = || {
         let mut alarms = owned.status(SECOND).map_err(|error| error.to_string())?.named_alarms;

@@ -61,7 +61,7 @@ fn a_self_hosted_cluster_updates_every_node_and_its_leader() {
 
     // Each node serves the others' shares before its own volume is open.
     six.owned.fleet.power_cut().or_fail();
-    // Processes share the clock of their host.
+    // One node returns with a wrong clock. Only a VM can have one, since process nodes use the host's.
     if Backend::current() == Backend::Qemu {
         six.owned.fleet.machine(4).set_clock_ahead(Duration::from_secs(3600));
     }

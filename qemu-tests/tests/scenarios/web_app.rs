@@ -38,7 +38,7 @@ seccomp = { mode = "enforce", sets = ["base", "files", "daemon", "workers"] }
 #[test]
 fn a_python_application_with_a_credential_keeps_its_rows_through_a_power_cut() {
     let artifacts = Artifacts::from_environment().or_fail();
-    // An emulated machine runs every shipped service in the scenario `tutorial`, and has no time for both.
+    // An emulated machine is too slow for the examples beside every shipped service, which `tutorial` covers in a VM.
     let (image, machines) =
         if Backend::current() == Backend::Qemu { (Image::Generic, 1) } else { (Image::Published, 2) };
     let owned = &mut OwnedCluster::prepare(&artifacts, "web-app", image, machines).or_fail();

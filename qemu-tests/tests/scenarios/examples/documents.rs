@@ -1,4 +1,5 @@
-//! The examples that store documents by PUT and GET, as stores for a [`qemu_tests::writer::Writer`].
+//! An HTTP client for the examples that store documents by PUT and GET. It implements [`Store`], so that a
+//! [`qemu_tests::writer::Writer`] can write to them.
 
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ impl Documents {
         Self { url: "http://files".into(), ..Self::notes(owned, vec![entry]) }
     }
 
-    /// Returns the body and the status. Like a browser, it tries the next entry if one does not connect.
+    /// Returns the body and the HTTP status. If an address in `entries` gives no response, the next one is tried.
     fn request(&self, item: u64, more: &[&str]) -> Result<(String, u16), String> {
         let mut failure = String::new();
         for entry in

@@ -119,7 +119,8 @@ pub fn reboot(owned: &mut OwnedCluster, machine: usize) {
     unlock(owned, machine, &node);
 }
 
-/// Releases the same services again, and updates all nodes. A `Publisher` must serve the run's folder.
+/// Builds and signs a newer release with the same services, and updates all nodes to it. The caller must have
+/// started a `Publisher`, the update server, on the scenario's folder.
 pub fn update(owned: &OwnedCluster, published: &Path, names: &[&str]) {
     let version = concat!(env!("CARGO_PKG_VERSION"), ".2");
     build(owned, published, names, "next", &["--version", version]);
