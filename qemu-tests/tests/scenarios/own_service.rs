@@ -10,13 +10,12 @@ use std::time::Duration;
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::ServiceSecret;
 use orama_protocol::update::UpdateState;
-use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::backend::Backend;
 use qemu_tests::http::{Request, send};
 use qemu_tests::net::Namespace;
 use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::owned::OwnedCluster;
 use qemu_tests::process::Process;
 use qemu_tests::publisher::Publisher;
 use qemu_tests::resp::{self, Answer};
@@ -24,11 +23,10 @@ use qemu_tests::vm::Start;
 use qemu_tests::writer::{Store, Writer};
 use serde_json::Value;
 
-use crate::examples::kit;
+use crate::examples::kit::{self, UPDATE_URL};
 use crate::providers::unlock;
 
 const TUTORIAL: &str = include_str!("../../../docs/operate/profiles.md");
-const UPDATE_URL: &str = "http://10.0.2.2:8480";
 const FIRST: &str = concat!(env!("CARGO_PKG_VERSION"), ".1");
 const SECOND: &str = concat!(env!("CARGO_PKG_VERSION"), ".2");
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -46,7 +44,7 @@ fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_an
     let mut owned = OwnedCluster::prepare(&artifacts, "own-service", image, nodes as u8).or_fail();
     let folder = owned.fleet.folder().to_owned();
     let path = |name: &str| folder.join(name).display().to_string();
-    let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
+    let owner = kit::owner();
     let published = artifacts.image(image).or_fail().display().to_string();
     let build =
         ["image", "build", "--from", &published, "--libraries", &debian_12(), "--service", &path("redis")];

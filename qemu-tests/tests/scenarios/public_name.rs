@@ -4,10 +4,9 @@
 use std::fs;
 use std::path::Path;
 
-use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::owned::OwnedCluster;
 use qemu_tests::process::Process;
 use qemu_tests::vm::Start;
 use serde_json::{Value, json};
@@ -48,7 +47,7 @@ fn caddy_gets_a_certificate_and_answers_on_its_name_at_every_node() {
     fs::write(path("caddy/caddy.toml"), &profile).or_fail();
     let built: Value = owned.orama(&build).or_fail();
 
-    let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
+    let owner = kit::owner();
     let (image, disk) = (built["disk"].as_str().expect("a disk"), path("customized.img"));
     owned.orama::<Value>(&["image", "customize", image, "--owner", &owner, "--out", &disk]).or_fail();
     for machine in 0..NODES {

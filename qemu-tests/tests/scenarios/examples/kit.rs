@@ -22,7 +22,7 @@ use crate::providers::unlock;
 pub const NODE: &str = "node-10.0.0.1";
 pub const TOKEN: &str = "first-token-4f1c";
 pub const PUBLIC_NAME: &str = "notes.example.com";
-const UPDATE_URL: &str = "http://10.0.2.2:8480";
+pub const UPDATE_URL: &str = "http://10.0.2.2:8480";
 /// The limit for a node to stop all its services, and for `orama connect` to open its port.
 const PATIENCE: Duration = Duration::from_secs(300);
 const HTTP_PORTS: [(&str, u16); 3] = [("node", 8081), ("tomcat", 8082), ("nginx", 8083)];
@@ -64,7 +64,7 @@ pub fn unpack(folder: &Path, names: &[&str]) {
     fs::write(folder.join("token"), format!("{TOKEN} \r\n")).or_fail();
 }
 
-fn owner() -> String {
+pub fn owner() -> String {
     SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string()
 }
 
