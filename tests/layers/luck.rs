@@ -1,7 +1,7 @@
 //! Keeps out the forms in which unit and host tests have depended on luck. It reads single lines, so it finds the
 //! usual spellings and not every one.
 
-use super::sources;
+use super::{FOR_TESTS, root, sources};
 
 /// What is wrong with this line, and what to use instead.
 fn problem(line: &str) -> Option<&'static str> {
@@ -31,6 +31,18 @@ fn no_test_depends_on_luck() {
         found.extend((1..).zip(text.lines()).filter_map(describe));
     }
     assert!(found.is_empty(), "{found:#?}");
+}
+
+#[test]
+fn tests_that_name_their_folder_are_compiled_again_in_another_clone() {
+    for (path, _) in sources().into_iter().filter(|(_, text)| text.contains("env!(\"CARGO_MANIFEST_DIR\")")) {
+        let source = root().join(&path);
+        let manifest = source.ancestors().find_map(|it| std::fs::read_to_string(it.join("Cargo.toml")).ok());
+        assert!(
+            manifest.unwrap().contains(FOR_TESTS),
+            "the package of {path} needs the dev-dependency {FOR_TESTS}"
+        );
+    }
 }
 
 #[test]

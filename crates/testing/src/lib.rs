@@ -13,6 +13,11 @@ mod tests;
 use std::process::Child;
 use std::time::{Duration, Instant};
 
+// Tests find fixtures by the path that they were compiled in. Cargo does not track that path, so clones that share a
+// target directory would read each other's files. It does track this variable, and so compiles this crate again
+// in another clone, and with it the tests of every package that depends on it.
+const _: Option<&str> = option_env!("ORAMA_CHECKOUT");
+
 /// A child process that is killed when the test ends, however it ends.
 pub struct Process(pub Child);
 
