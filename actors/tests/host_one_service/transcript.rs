@@ -8,6 +8,9 @@ use serde_json::Value;
 
 use super::cluster::{Cluster, SECRET};
 
+/// A write's timeout of one minute is counted in steps, so on a busy machine it lasts several minutes.
+const STATEMENT_LIMIT: Duration = Duration::from_secs(600);
+
 /// Returns the sections of `statements.txt`, which are independent of each other. Those headed `Strict` give
 /// their results only if no member runs an earlier release.
 pub fn sections() -> impl Iterator<Item = &'static str> {
@@ -16,8 +19,18 @@ pub fn sections() -> impl Iterator<Item = &'static str> {
 
 /// Sends a POST, or a GET if there is no body, and returns the response body whatever the status.
 pub async fn call(cluster: &Cluster, node: u8, path: &str, body: Option<&str>) -> Option<String> {
+    call_within(Duration::from_secs(90), cluster, node, path, body).await
+}
+
+async fn call_within(
+    limit: Duration,
+    cluster: &Cluster,
+    node: u8,
+    path: &str,
+    body: Option<&str>,
+) -> Option<String> {
     let password = Common::new(SECRET, Vec::new()).secret_of("rqlite");
-    let client = awc::Client::builder().timeout(Duration::from_secs(90));
+    let client = awc::Client::builder().timeout(limit);
     let client = client.basic_auth("client", Some(&password)).finish();
     let url = format!("http://{}:4001{path}", cluster.ip(node));
     let sent = match body {
@@ -33,7 +46,9 @@ pub async fn differences(cluster: &Cluster, node: u8, transcript: &str) -> Vec<S
     for line in transcript.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
         let (request, expected) = line.split_once(" => ").expect(line);
         let (endpoint, body) = request.split_once(' ').expect(line);
-        let text = call(cluster, node, &format!("/db/{endpoint}"), Some(body)).await.expect(line);
+        let text = call_within(STATEMENT_LIMIT, cluster, node, &format!("/db/{endpoint}"), Some(body))
+            .await
+            .expect(line);
         let (results, expected) = (results(&text), expected.split(" | ").collect::<Vec<_>>());
         let agree = |(result, expected): (&String, &&str)| match expected.strip_prefix('!') {
             Some(part) => result.starts_with('!') && result.contains(part),
