@@ -27,14 +27,16 @@ pub enum Image {
     Shipped,
     /// The product with a vault-guardian and rqlite: a node that keeps the keys of others.
     Keeper,
-    /// Guardian, gateway, registry, rqlite, ipfs and ipfs-cluster, without a host: everything that a backup holds.
-    Storage,
+    /// The published profiles with an owner and an update server, for the pages of the manual.
+    Whole,
+    /// The release after that.
+    WholeNext,
+    /// The release after that one, for when it was rolled back.
+    WholeFixed,
     /// Guardian, gateway, registry and names. It names an owner and no gateway: such nodes need no host.
     Cluster,
     /// What comes after that.
     ClusterNext,
-    /// And after that, for when it was rolled back.
-    ClusterFixed,
     /// Guardian, gateway, registry and rqlite, without a host: too much for six emulated machines.
     Database,
     /// What comes after that.
@@ -86,16 +88,17 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 26] = [
+    pub const ALL: [Image; 27] = [
         Image::Node,
         Image::Twins,
         Image::Small,
         Image::Shipped,
         Image::Keeper,
-        Image::Storage,
+        Image::Whole,
+        Image::WholeNext,
+        Image::WholeFixed,
         Image::Cluster,
         Image::ClusterNext,
-        Image::ClusterFixed,
         Image::Database,
         Image::DatabaseNext,
         Image::BadPolicy,
@@ -119,7 +122,12 @@ impl Image {
     pub fn memory_mib(self) -> u32 {
         match self {
             // Eight services: idle about 450 MiB, under load as much as their limits allow.
-            Image::Node | Image::Twins | Image::Storage | Image::Published => 1536,
+            Image::Node
+            | Image::Twins
+            | Image::Whole
+            | Image::WholeNext
+            | Image::WholeFixed
+            | Image::Published => 1536,
             Image::Small
             | Image::Shipped
             | Image::Keeper
@@ -130,7 +138,6 @@ impl Image {
             | Image::Broken => 320,
             Image::Cluster
             | Image::ClusterNext
-            | Image::ClusterFixed
             | Image::Database
             | Image::DatabaseNext
             | Image::Generic
@@ -171,10 +178,11 @@ impl Artifacts {
             Image::Small => "small.img",
             Image::Shipped => "shipped.img",
             Image::Keeper => "keeper.img",
-            Image::Storage => "storage.img",
+            Image::Whole => "whole.img",
+            Image::WholeNext => "whole-next.img",
+            Image::WholeFixed => "whole-fixed.img",
             Image::Cluster => "cluster.img",
             Image::ClusterNext => "cluster-next.img",
-            Image::ClusterFixed => "cluster-fixed.img",
             Image::Database => "database.img",
             Image::DatabaseNext => "database-next.img",
             Image::BadPolicy => "bad-policy.img",

@@ -89,6 +89,19 @@ pub fn partition(disk: &Path, name: &str) -> Result<Extent, DiskError> {
     Ok(Extent { offset: entry.start * SECTOR_BYTES, length: entry.size * SECTOR_BYTES })
 }
 
+/// Enlarges a fresh image to a data partition of 1 GiB. Every service beside a backup or a download needs that
+/// room, and a process node does not grow its partition.
+pub fn enlarge(disk: &Path) -> Result<(), DiskError> {
+    let failed = |source| DiskError::File { what: "enlarging", path: disk.to_owned(), source };
+    open(disk)?.set_len(5 << 29).map_err(failed)?;
+    for arguments in [["--relocate", "gpt-bak-std"], ["-N", "4"]] {
+        let mut command = sfdisk();
+        command.args(arguments).arg(disk);
+        run("sfdisk", command, b",1GiB\n")?;
+    }
+    Ok(())
+}
+
 /// Inverts the lowest bit of one byte of the disk.
 pub fn flip_bit(disk: &Path, offset: u64) -> Result<(), DiskError> {
     let file = open(disk)?;

@@ -233,9 +233,7 @@ impl OwnedCluster {
         curl.env_clear().args(["-sSf", "--max-time", "120", "--cacert", file("ORAMA_CA")]);
         curl.args(["--oauth2-bearer", key.trim()]);
         curl.args(["--connect-to", &format!("::{}:443", self.fleet.public_address(machine))]);
-        let output = curl.arg(format!("https://gateway.orama.internal{path}")).output().or_fail();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+        crate::process::output(curl.arg(format!("https://gateway.orama.internal{path}")))
     }
 
     /// Also of a cluster that is not well, or has a node that was too busy to answer.

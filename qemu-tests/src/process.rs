@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
+use crate::outcome::OrFail as _;
+
 /// How many lines of a log an error shows.
 pub const TAIL_LINES: usize = 40;
 
@@ -21,6 +23,13 @@ pub(crate) const START_LIMIT: Duration = Duration::from_secs(120);
 
 /// Set when somebody wants us to end; see [`interrupt`].
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+
+/// Runs a command to its end. Returns its stdout if it succeeds, and otherwise its stderr.
+pub fn output(command: &mut Command) -> Result<String, String> {
+    let output = command.output().or_fail();
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
 
 /// Makes every wait of this package end soon, with an error.
 pub fn interrupt() {

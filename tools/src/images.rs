@@ -9,6 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use qemu_tests::artifacts::{Artifacts, Image as Kind};
+use qemu_tests::disk::DiskError;
 use qemu_tests::pki::PkiError;
 
 use crate::image::{self, Flavour, Image, ImageError, ImageOptions, Parts, Purpose, Sectors, Signer};
@@ -68,8 +69,6 @@ const GENERIC: [&str; 3] = ["vault-guardian", "registry", "gateway"];
 
 const DATABASE: [&str; 4] = ["vault-guardian", "registry", "gateway", "rqlite"];
 
-const STORAGE: [&str; 6] = ["vault-guardian", "registry", "gateway", "rqlite", "ipfs", "ipfs-cluster"];
-
 /// Where the gateway's configuration begins in its profile, and what spares a rolling update ten minutes for each wave.
 const GATEWAY_FILE: &str = "text = '''\n";
 const NO_WAVE_PAUSE: &str = "[updates]\nwave_pause_minutes = 0\n";
@@ -84,6 +83,8 @@ pub enum ImagesError {
     Build(#[from] ImageError),
     #[error("cannot make certificates")]
     Pki(#[from] PkiError),
+    #[error("cannot enlarge the image")]
+    Disk(#[from] DiskError),
     #[error(transparent)]
     Previous(#[from] PreviousError),
     #[error("cannot prepare {path}")]
@@ -211,6 +212,9 @@ fn build(
     if kind == Kind::Next {
         write(&image.kernel.with_file_name("sbom.cdx.json"), r#"{"components":[]}"#)?;
     }
+    if kind == Kind::Whole {
+        qemu_tests::disk::enlarge(&image.disk)?;
+    }
     place(&image.disk, &artifacts.image_path(kind))?;
     Ok(image)
 }
@@ -240,12 +244,11 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let previous = Previous::export(workspace, kind)?;
     let from = previous.as_ref().map_or(&workspace.root, |previous| &previous.source).join("policies");
     let services = match kind {
-        Kind::Node | Kind::Twins | Kind::Published => None,
+        Kind::Node | Kind::Twins | Kind::Published | Kind::Whole | Kind::WholeNext | Kind::WholeFixed => None,
         Kind::Generic | Kind::GenericNext => Some(&GENERIC[..]),
         Kind::Keeper => Some(&KEEPER[..]),
-        Kind::Storage => Some(&STORAGE[..]),
         Kind::Metal | Kind::UnsignedNext | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
-        Kind::Cluster | Kind::ClusterNext | Kind::ClusterFixed => Some(&CLUSTER[..]),
+        Kind::Cluster | Kind::ClusterNext => Some(&CLUSTER[..]),
         Kind::Database | Kind::DatabaseNext | Kind::PreviousCluster | Kind::UpgradedCluster => {
             Some(&DATABASE[..])
         }
@@ -263,7 +266,6 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Twins => twins::add(&from, &policies)?,
         Kind::Cluster
         | Kind::ClusterNext
-        | Kind::ClusterFixed
         | Kind::Generic
         | Kind::GenericNext
         | Kind::Database
@@ -279,7 +281,9 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::Small
         | Kind::Shipped
         | Kind::Keeper
-        | Kind::Storage
+        | Kind::Whole
+        | Kind::WholeNext
+        | Kind::WholeFixed
         | Kind::Next
         | Kind::Broken
         | Kind::LargeSectors
@@ -300,12 +304,13 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
         Kind::Cluster
         | Kind::ClusterNext
-        | Kind::ClusterFixed
         | Kind::Database
         | Kind::DatabaseNext
         | Kind::PreviousCluster
         | Kind::UpgradedCluster
-        | Kind::Storage => &[TEST_OWNER],
+        | Kind::Whole
+        | Kind::WholeNext
+        | Kind::WholeFixed => &[TEST_OWNER],
         Kind::Next => &[AGENT_TOML, TEST_OWNER, "# newer\n"],
         Kind::Broken => &[AGENT_TOML, TEST_OWNER, "[broken]\n"],
         Kind::Node | Kind::Twins | Kind::Abuse | Kind::LargeSectors => &[AGENT_TOML],
@@ -329,9 +334,10 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             | Kind::ClusterNext
             | Kind::DatabaseNext
             | Kind::GenericNext
+            | Kind::WholeNext
             | Kind::UnsignedNext
             | Kind::UpgradedCluster => NEXT.into(),
-            Kind::ClusterFixed => FIXED.into(),
+            Kind::WholeFixed => FIXED.into(),
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),
             Kind::BadPolicy => UNWELL.into(),

@@ -1,6 +1,8 @@
 //! `orama connect rqlite`, with the client command that it prints, through a long pause of the client and the death of the node that has both the
 //! connection and the leading gateway.
 
+pub mod rows;
+
 use std::io::Read as _;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

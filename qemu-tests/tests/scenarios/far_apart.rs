@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use defguard_boringtun::device::tun::TunSocket;
+use qemu_tests::artifacts::Image;
 use qemu_tests::fleet::Fleet;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::segment;
@@ -35,7 +36,7 @@ const GROUPS: [Group; 2] = [Group::Rqlite, Group::Registry];
 
 #[test]
 fn a_cluster_works_between_continents() {
-    let mut cluster = Cluster::start_with("far-apart", NODES, move_apart);
+    let mut cluster = Cluster::start_with(Image::Database, "far-apart", NODES, move_apart);
     assert_distant(&cluster.members[0], &cluster.members[1]);
     keep_leaders_with_a_bare_quorum(&mut cluster);
     time_status(&mut cluster);

@@ -1,4 +1,4 @@
-//! Debian's Redis as a demanding service: it opens `/dev/stdout` for its log, needs 50 s to save its data when it
+//! Debian's Redis as a demanding service on three nodes: it opens `/dev/stdout` for its log, needs 50 s to save its data when it
 //! stops, and has no backup. A second profile has a prepare step that creates its file and then fails.
 
 use std::fs;
@@ -16,6 +16,7 @@ use serde_json::Value;
 use crate::own_service::{debian_12, redis, service};
 use crate::providers::unlock;
 
+const NODES: usize = 3;
 const NODE: &str = "node-10.0.0.1";
 const GAP: &str = "the node lost power or crashed here";
 /// The most that a power cut may take from a log.
@@ -90,21 +91,25 @@ fn a_slow_service_keeps_its_data_through_a_reboot_and_its_log_through_a_power_cu
 
 fn enrolled() -> OwnedCluster {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "life-cycle", Image::Generic, 1).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "life-cycle", Image::Published, NODES as u8).or_fail();
     let [source, out, disk] = ["redis", "image", "customized.img"].map(|name| path(&owned, name));
     service(owned.fleet.folder(), "redis", &["usr/bin/redis-server"], "audit");
     fs::write(path(&owned, "redis/redis.toml"), REDIS).or_fail();
     fs::write(path(&owned, "redis/unfinished.toml"), UNFINISHED).or_fail();
-    let published = artifacts.image(Image::Generic).or_fail().display().to_string();
+    let published = artifacts.image(Image::Published).or_fail().display().to_string();
     let build = ["image", "build", "--from", &published, "--libraries", &debian_12(), "--service", &source];
-    let built: Value = owned.orama(&[&build[..], &["--version", "0.1.1", "--out", &out]].concat()).or_fail();
+    let built: Value = owned.orama(&[&build[..], &["--out", &out]].concat()).or_fail();
     let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
     let image = built["disk"].as_str().expect("a disk");
     owned.orama::<Value>(&["image", "customize", image, "--owner", &owner, "--out", &disk]).or_fail();
-    owned.fleet.machine(0).reflash(disk.as_ref()).or_fail();
-    owned.fleet.machine(0).start_from(Start::Firmware);
-    owned.fleet.start_enrolling(0..1).or_fail();
+    qemu_tests::disk::enlarge(disk.as_ref()).or_fail();
+    for machine in 0..NODES {
+        owned.fleet.machine(machine).reflash(disk.as_ref()).or_fail();
+        owned.fleet.machine(machine).start_from(Start::Firmware);
+    }
+    owned.fleet.start_enrolling(0..NODES).or_fail();
     owned.begins().or_fail();
+    (1..NODES).for_each(|machine| drop(owned.joins(machine).or_fail()));
     owned
 }
 

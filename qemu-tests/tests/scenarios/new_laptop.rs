@@ -7,6 +7,8 @@ use qemu_tests::owned::OwnedCluster;
 use qemu_tests::scenario::PROVISION_LIMIT;
 use serde_json::Value;
 
+use crate::connect::rows;
+
 const PAGE: &str = include_str!("../../../docs/operate/new-laptop.md");
 
 fn lose_laptop(owned: &mut OwnedCluster) {
@@ -25,7 +27,7 @@ fn outage(owned: &mut OwnedCluster, nodes: usize) {
 #[test]
 fn the_wallet_is_enough() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "new-laptop", Image::Database, 3).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "new-laptop", Image::Whole, 3).or_fail();
     let [backup, registry, ca, key] = ["all.tar", "registry.backup", "ca", "key"]
         .map(|name| owned.fleet.folder().join(name).display().to_string());
     let [first, last] = [0, 2].map(|machine| owned.fleet.public_address(machine).to_string());
@@ -42,6 +44,7 @@ fn the_wallet_is_enough() {
     let token = invite["token"].as_str().expect("a token");
     owned.orama::<Value>(&["node", "enroll", "--node-ip", &last, "--token", token]).or_fail();
     owned.wait_healthy(3);
+    let writer = rows::writer(&owned);
     owned.with_wallet(&["backup", "init"]).or_fail();
     owned.orama::<Value>(&["backup", "create", "--output", &backup]).or_fail();
 
@@ -83,4 +86,5 @@ fn the_wallet_is_enough() {
     let unlocked = owned.with_wallet(&["node", "unlock", "--all", "--yes"]).or_fail();
     assert!(!unlocked.to_string().contains("node-10.0.0.3"), "{unlocked}");
     owned.wait_healthy(2);
+    writer.finish(&owned);
 }

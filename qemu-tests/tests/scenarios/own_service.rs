@@ -56,7 +56,7 @@ fn debians_redis_is_shipped_and_enforced_and_keeps_its_data_through_an_update_an
     let customize = ["image", "customize", built["disk"].as_str().expect("a disk"), "--owner", &owner];
     let disk = path("customized.img");
     owned.orama::<Value>(&[&customize[..], &["--update-url", UPDATE_URL, "--out", &disk]].concat()).or_fail();
-    kit::enlarge(disk.as_ref());
+    qemu_tests::disk::enlarge(disk.as_ref()).or_fail();
     for machine in 0..nodes {
         owned.fleet.machine(machine).reflash(disk.as_ref()).or_fail();
         owned.fleet.machine(machine).start_from(Start::Firmware);

@@ -2,6 +2,7 @@
 //! of the former voters, and nothing that was acknowledged is lost. Then a replica is rebuilt, as docs/operate/replicas.md says.
 //! Only as processes: the lost nodes are frozen, so that they need no unlock to return.
 
+use qemu_tests::artifacts::Image;
 use qemu_tests::outcome::OrFail;
 use serde_json::{Value, json};
 
@@ -13,7 +14,7 @@ const SURVIVORS: [usize; 3] = [3, 4, 5];
 
 #[test]
 fn the_survivors_are_recovered_and_the_lost_voters_change_nothing_when_they_return() {
-    let mut six = Six::prepare("quorum-lost", 6);
+    let mut six = Six::prepare_from(Image::Whole, "quorum-lost", 6);
     six.owned.fleet.start_enrolling(0..6).or_fail();
     six.owned.begins().or_fail();
     six.ids.push("node-10.0.0.1".into());

@@ -6,17 +6,22 @@ use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
 use serde_json::Value;
 
+use crate::connect::rows;
+
 const PAGE: &str = include_str!("../../../docs/operate/replace.md");
 const FIRST: &str = "node-10.0.0.1";
 
 #[test]
 fn a_reflashed_node_and_a_dead_worker_are_replaced() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "replace", Image::Database, 4).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "replace", Image::Whole, 4).or_fail();
     owned.fleet.start_enrolling(0..4).or_fail();
     owned.begins().or_fail();
+    let writer = rows::writer(&owned);
     half_of_the_cluster_is_reflashed(&mut owned, &artifacts);
+    writer.continues_after(&owned, "the first replacement");
     a_worker_dies(&mut owned);
+    writer.finish(&owned);
 }
 
 fn wait_voters(owned: &OwnedCluster, service: &str, wanted: &[&str]) {
@@ -34,7 +39,7 @@ fn half_of_the_cluster_is_reflashed(owned: &mut OwnedCluster, artifacts: &Artifa
         wait_voters(owned, service, &[FIRST, &old]);
     }
     owned.fleet.machine(1).power_cut().or_fail();
-    owned.fleet.machine(1).reflash(&artifacts.image(Image::Database).or_fail()).or_fail();
+    owned.fleet.machine(1).reflash(&artifacts.image(Image::Whole).or_fail()).or_fail();
     owned.fleet.start_enrolling(1..2).or_fail();
     owned.wait_report("a degraded report", |report| report.degraded.is_some());
 

@@ -14,7 +14,7 @@ const ROWS: u64 = 20;
 #[test]
 fn the_rows_that_a_restored_disk_lacks_are_kept_and_recovered() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "restored-disk", Image::Database, 3).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "restored-disk", Image::Whole, 3).or_fail();
     owned.fleet.start_enrolling(0..3).or_fail();
     owned.begins().or_fail();
     (1..3).for_each(|machine| assert_eq!(owned.joins(machine).or_fail(), IDS[machine]));

@@ -14,6 +14,8 @@ use qemu_tests::segment::Port;
 use qemu_tests::vm::Console;
 use serde_json::Value;
 
+use crate::connect::rows;
+
 const NODE: &str = "node-10.0.0.1";
 /// One boot on trial.
 const TRIAL_LIMIT: Duration = Duration::from_secs(180);
@@ -23,15 +25,16 @@ const TRY_GIVEN_BACK: &str = "this boot does not count as a try";
 #[test]
 fn a_wallet_node_rolls_back_without_a_network_and_on_its_owners_word() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "rollback", Image::Cluster, 1).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "rollback", Image::Whole, 1).or_fail();
     let publisher = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
-    publisher.publish(Image::Cluster).or_fail();
+    publisher.publish(Image::Whole).or_fail();
     owned.fleet.start_enrolling(0..1).or_fail();
     owned.begins().or_fail();
     wait_update(&owned, "0.1.0", |update| update.newest.is_some());
     has_no_previous_release(&owned);
+    let writer = rows::writer(&owned);
 
-    publisher.publish(Image::ClusterNext).or_fail();
+    publisher.publish(Image::WholeNext).or_fail();
     owned.orama::<Value>(&["node", "update", NODE, "--check"]).or_fail();
     apply(&mut owned, |owned| {
         let unfinished =
@@ -45,12 +48,13 @@ fn a_wallet_node_rolls_back_without_a_network_and_on_its_owners_word() {
     rolls_back_on_its_owners_word(&mut owned);
     owned.told("rolled back by the owner");
 
-    publisher.publish(Image::ClusterFixed).or_fail();
+    publisher.publish(Image::WholeFixed).or_fail();
     let updated = with_unlock(&mut owned, &["node", "update", "--all", "--now"]);
     assert_eq!(updated["status"], format!("{NODE} runs 0.3.0"));
     owned.told("runs the fix");
     rolls_back_without_a_gateway(&mut owned);
     has_no_previous_release(&owned);
+    writer.finish(&owned);
 }
 
 fn has_no_previous_release(owned: &OwnedCluster) {

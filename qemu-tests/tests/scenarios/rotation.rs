@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use qemu_tests::artifacts::Image;
 use qemu_tests::http::{Request, send};
 use qemu_tests::node::{self, Database, PATIENCE};
 use qemu_tests::outcome::OrFail;
@@ -25,7 +26,7 @@ const OFF: usize = 1;
 
 #[test]
 fn after_a_rotation_nothing_on_a_revoked_volume_is_accepted() {
-    let mut cluster = Cluster::start("rotation", 7);
+    let mut cluster = Cluster::start_with(Image::Whole, "rotation", 7, |_| ());
     let backup_key = cluster.owned.with_wallet(&["backup", "init"]).or_fail()["recipient"].clone();
     on_another_machine(&mut cluster, &["login"]).unwrap();
     let loot = Loot::take(&cluster, &cluster.members[REVOKED].replica.inside);

@@ -23,7 +23,7 @@ fn wait_alarm(owned: &OwnedCluster, is_raised: bool) {
 #[test]
 fn a_registry_from_before_a_rotation_is_resealed() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "rotation-lost", Image::Database, 3).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "rotation-lost", Image::Whole, 3).or_fail();
     let (machine, survivor) = SURVIVOR;
     owned.fleet.start_enrolling(0..3).or_fail();
     owned.begins().or_fail();

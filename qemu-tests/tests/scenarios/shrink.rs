@@ -8,6 +8,8 @@ use qemu_tests::owned::OwnedCluster;
 use qemu_tests::scenario::PROVISION_LIMIT;
 use serde_json::Value;
 
+use crate::connect::rows;
+
 const PAGE: &str = include_str!("../../../docs/operate/shrink.md");
 const ROTATION_PAGE: &str = include_str!("../../../docs/runbooks/rotate-secret.md");
 const FIRST: &str = "node-10.0.0.1";
@@ -67,13 +69,14 @@ fn trust_disk(owned: &OwnedCluster) {
 #[test]
 fn eight_nodes_shrink_to_one_and_grow_back() {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, "shrink", Image::Cluster, 8).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, "shrink", Image::Whole, 8).or_fail();
     owned.fleet.start_enrolling(0..8).or_fail();
     owned.begins().or_fail();
     let mut ids = vec![FIRST.to_owned()];
     ids.extend((1..8).map(|machine| owned.joins(machine).or_fail()));
     owned.orama::<Value>(&["operator", "key", "create", "kept", "--role", "read"]).or_fail();
     settle(&owned, 8, true);
+    let writer = rows::writer(&owned);
 
     for size in (1..8).rev() {
         match size {
@@ -112,4 +115,5 @@ fn eight_nodes_shrink_to_one_and_grow_back() {
     });
     let list: KeyList = owned.orama(&["operator", "key", "list"]).or_fail();
     assert!(list.keys.iter().any(|key| key.name == "kept"), "the registry has lost a row");
+    writer.finish(&owned);
 }

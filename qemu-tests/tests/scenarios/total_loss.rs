@@ -15,7 +15,7 @@ use qemu_tests::scenario::PROVISION_LIMIT;
 use serde_json::Value;
 
 const FIRST: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
-const SECOND: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 2);
+const NODES: usize = 3;
 /// The host, as the nodes see it.
 const HOST: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 2);
 /// Of 10 kB each: more than one piece of an upload.
@@ -24,11 +24,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 fn cluster(name: &str) -> OwnedCluster {
     let artifacts = Artifacts::from_environment().or_fail();
-    let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Storage, 2).or_fail();
-    owned.fleet.start_enrolling(0..2).or_fail();
+    let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Whole, NODES as u8).or_fail();
+    owned.fleet.start_enrolling(0..NODES).or_fail();
     owned.begins().or_fail();
-    owned.joins(1).or_fail();
-    owned.wait_healthy(2);
+    (1..NODES).for_each(|machine| drop(owned.joins(machine).or_fail()));
+    owned.wait_healthy(NODES);
     owned
 }
 
@@ -65,8 +65,9 @@ fn fill(owned: &OwnedCluster) -> [(String, String); 2] {
 }
 
 fn has_everything(owned: &OwnedCluster, files: &[(String, String)]) {
-    for (node, address) in [("node-10.0.0.1", FIRST), ("node-10.0.0.2", SECOND)] {
-        let (_mesh, database) = (owned.overlay(node).or_fail(), owned.database().or_fail());
+    for address in (1..=NODES as u8).map(|last| Ipv4Addr::new(10, 0, 0, last)) {
+        let node = orama_protocol::node_id(address);
+        let (_mesh, database) = (owned.overlay(&node).or_fail(), owned.database().or_fail());
         let query = "SELECT count(*), sum(id), sum(length(content)) FROM kept";
         let found = database.query_replica(address, query).or_fail().json();
         let expected = serde_json::json!([ROWS, ROWS * (ROWS + 1) / 2, ROWS * 10_000]);
@@ -127,27 +128,24 @@ fn a_new_cluster_gets_every_row_and_file_from_the_wallet_and_the_bucket() {
     assert!(new.orama::<Value>(&["alarms", "list"]).or_fail().to_string().contains("pager"));
     let own = scheduled_backup(&new, &settings);
     assert!(own["pins"] == 2 && own["cluster_id"] != last["cluster_id"], "{own}");
-    for node in new.wait_healthy(2).nodes {
+    for node in new.wait_healthy(NODES).nodes {
         for (name, service) in new.status(&node.node_id).or_fail().services {
             assert_eq!((service.refusals, service.restarts), (0, 0), "{name}: {service:?}");
         }
     }
 
     new.fleet.power_cut().or_fail();
-    for (machine, expected) in [(0, ["locked", "off"]), (1, ["locked", "locked"])] {
+    for machine in 0..NODES {
+        let expected = |node| if node <= machine { "locked" } else { "off" };
         new.fleet.machine(machine).power_on().or_fail();
         new.fleet.machine(machine).wait_for("orama: phase waiting-for-owner", PROVISION_LIMIT).or_fail();
         new.wait("the nodes' own answers", || match new.run::<Value>(&["status"], &[3]) {
-            Ok(status)
-                if [0_usize, 1].map(|node| status["nodes"][node]["state"].as_str()) == expected.map(Some) =>
-            {
-                Ok(())
-            }
+            Ok(status) if (0..NODES).all(|node| status["nodes"][node]["state"] == expected(node)) => Ok(()),
             other => Err(format!("{other:?}")),
         });
     }
     new.with_wallet(&["node", "unlock", "--all", "--yes"]).or_fail();
-    new.wait_healthy(2);
+    new.wait_healthy(NODES);
     has_everything(&new, &files);
     new.told("everything has survived a power cut");
 }

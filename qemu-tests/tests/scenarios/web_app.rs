@@ -1,5 +1,5 @@
 //! The Python example keeps rows in PostgreSQL, answers on its public name with a credential, and returns with the
-//! rows after a power cut. On the process backend it also gets a worker node, new credentials and empty folders.
+//! rows after a power cut. On the process backend it also gets a second node, a worker, new credentials and empty folders.
 
 use std::fs;
 
@@ -7,13 +7,15 @@ use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::backend::Backend;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
+use qemu_tests::writer::Writer;
 use serde_json::Value;
 
+use crate::examples::documents::Documents;
 use crate::examples::kit::{self, Client, NODE, TOKEN};
 use crate::providers::unlock;
 
 const SERVICES: [&str; 2] = ["postgres", "notes"];
-const WORKER: &str = "node-10.0.0.2";
+const WORKER: &str = "node-10.0.0.3";
 const SECOND_TOKEN: &str = "second token \"9b2e\"";
 
 /// This job prints what it sees, and has a child killed for a call that is in no set.
@@ -40,7 +42,7 @@ fn a_python_application_with_a_credential_keeps_its_rows_through_a_power_cut() {
     let artifacts = Artifacts::from_environment().or_fail();
     // An emulated machine is too slow for the examples beside every shipped service, which `tutorial` covers in a VM.
     let (image, machines) =
-        if Backend::current() == Backend::Qemu { (Image::Generic, 1) } else { (Image::Published, 2) };
+        if Backend::current() == Backend::Qemu { (Image::Generic, 1) } else { (Image::Published, 3) };
     let owned = &mut OwnedCluster::prepare(&artifacts, "web-app", image, machines).or_fail();
     kit::unpack(owned.fleet.folder(), &SERVICES);
     fs::write(owned.fleet.folder().join("notes/world.toml"), JOB).or_fail();
@@ -48,11 +50,16 @@ fn a_python_application_with_a_credential_keeps_its_rows_through_a_power_cut() {
     kit::healthy(owned, NODE, &SERVICES);
     answers_with(owned, "wrong", "401");
     a_job_sees_the_same_as_under_policy_run(owned);
+    if machines > 1 {
+        kit::grow(owned, 2, &SERVICES);
+        enroll_a_worker(owned);
+    }
 
     kit::client(owned).write("notes", "kept").unwrap();
+    let writer = Writer::start(owned, "notes", Documents::at_public_name(owned, 0..machines.into()));
     cut_the_power(owned);
     answers_with(owned, TOKEN, "kept");
-    owned.told("the row has survived a power cut");
+    writer.finish(owned);
     if machines > 1 {
         data_is_set_aside_and_comes_back(owned);
         credentials_reach_a_worker_and_change_node_by_node(owned);
@@ -114,14 +121,18 @@ fn data_is_set_aside_and_comes_back(owned: &mut OwnedCluster) {
     owned.told("the database was set aside, and has come back");
 }
 
-fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) {
+fn enroll_a_worker(owned: &OwnedCluster) {
     let invite = owned.with_wallet(&["node", "invite", "--signed"]).or_fail();
     let (token, public) =
-        (invite["token"].as_str().expect("a token"), owned.fleet.public_address(1).to_string());
+        (invite["token"].as_str().expect("a token"), owned.fleet.public_address(2).to_string());
     owned.with_wallet(&["node", "enroll", "--worker", "--node-ip", &public, "--token", token]).or_fail();
-    owned.wait_healthy(2);
+    owned.wait_healthy(3);
+}
+
+fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) {
+    owned.wait_healthy(3);
     owned.with_wallet(&["service", "enable", "postgres", "--node", WORKER, "--yes"]).or_fail();
-    let volume = owned.fleet.machine(1).inside().logs().with_file_name("");
+    let volume = owned.fleet.machine(2).inside().logs().with_file_name("");
     let is_on_worker =
         |text| kit::output(std::process::Command::new("grep").args(["-rlF", text]).arg(&volume)).is_ok();
     assert!(!is_on_worker(TOKEN), "the worker does not run the service");
@@ -153,7 +164,7 @@ fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) 
 fn a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned: &mut OwnedCluster) {
     let [file, disk, registry, value] = ["all.tar", "customized.img", "registry.backup", "second"]
         .map(|name| kit::path(owned.fleet.folder(), name));
-    owned.wait_healthy(2);
+    owned.wait_healthy(3);
     owned.with_wallet(&["backup", "init"]).or_fail();
     owned.orama::<Value>(&["backup", "create", "--output", &file]).or_fail();
     owned.with_wallet(&["service", "credential", "later", "key", "--file", &value, "--yes"]).or_fail();

@@ -52,21 +52,22 @@ pub struct Cluster {
     history: Vec<String>,
     publisher: Option<Publisher>,
     artifacts: Artifacts,
+    image: Image,
     pub owned: OwnedCluster,
 }
 
 impl Cluster {
     /// Healthy, with every key at its guardians, and after the first snapshot of every replica.
     pub fn start(name: &str, nodes: usize) -> Self {
-        Self::start_with(name, nodes, |_| ())
+        Self::start_with(Image::Database, name, nodes, |_| ())
     }
 
     /// `prepare` changes the network before any machine is switched on.
-    pub fn start_with(name: &str, nodes: usize, prepare: impl FnOnce(&mut Fleet)) -> Self {
+    pub fn start_with(image: Image, name: &str, nodes: usize, prepare: impl FnOnce(&mut Fleet)) -> Self {
         assert!(nodes >= 6, "fewer than six nodes do not unlock each other after a power cut");
         let artifacts = Artifacts::from_environment().or_fail();
         let machines = u8::try_from(nodes + SPARE).or_fail();
-        let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Database, machines).or_fail();
+        let mut owned = OwnedCluster::prepare(&artifacts, name, image, machines).or_fail();
         prepare(&mut owned.fleet);
         let began = Instant::now();
         owned.fleet.start_enrolling(0..nodes).or_fail();
@@ -85,6 +86,7 @@ impl Cluster {
             history: Vec::new(),
             publisher: None,
             artifacts,
+            image,
             owned,
         };
         ids.into_iter().enumerate().for_each(|(machine, id)| cluster.add(machine, id));
@@ -136,8 +138,7 @@ impl Cluster {
         // A cluster refuses a machine that is older than its finalized release.
         let finalization = self.owned.report().or_fail().finalization;
         let needs_next = self.publisher.is_some() && finalization.is_some_and(|release| release.finalized);
-        let image =
-            self.artifacts.image(if needs_next { Image::DatabaseNext } else { Image::Database }).or_fail();
+        let image = self.artifacts.image(if needs_next { Image::DatabaseNext } else { self.image }).or_fail();
         self.owned.fleet.machine(machine).reflash(&image).or_fail();
         self.owned.fleet.start_enrolling(machine..machine + 1).or_fail();
         let id = self.owned.joins(machine).or_fail();

@@ -14,6 +14,7 @@ use qemu_tests::net::Namespace;
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::{OWNER, OwnedCluster};
 use qemu_tests::process::Process;
+pub use qemu_tests::process::output;
 use qemu_tests::vm::Start;
 use serde_json::Value;
 
@@ -26,12 +27,6 @@ pub const UPDATE_URL: &str = "http://10.0.2.2:8480";
 /// The limit for a node to stop all its services, and for `orama connect` to open its port.
 const PATIENCE: Duration = Duration::from_secs(300);
 const HTTP_PORTS: [(&str, u16); 3] = [("node", 8081), ("tomcat", 8082), ("nginx", 8083)];
-
-pub fn output(command: &mut Command) -> Result<String, String> {
-    let output = command.output().or_fail();
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
-}
 
 pub fn path(folder: &Path, name: &str) -> String {
     folder.join(name).display().to_string()
@@ -85,7 +80,7 @@ pub fn boot(owned: &mut OwnedCluster, published: &Path, names: &[&str], machines
     let customize =
         ["image", "customize", &image, "--owner", &owner(), "--update-url", UPDATE_URL, "--out", &disk];
     owned.orama::<Value>(&customize).or_fail();
-    enlarge(disk.as_ref());
+    qemu_tests::disk::enlarge(disk.as_ref()).or_fail();
     for machine in 0..machines {
         let machine = owned.fleet.machine(machine);
         machine.reflash(disk.as_ref()).or_fail();
@@ -152,17 +147,6 @@ pub fn connect(owned: &OwnedCluster, arguments: &[&str]) -> (Process, Value) {
 /// Returns the local address and port that `connect` printed.
 pub fn listen(printed: &Value) -> String {
     printed["listen"].as_str().expect("an address").to_owned()
-}
-
-/// A backup or a download needs room on the volume, and a process node does not grow its data partition.
-pub fn enlarge(disk: &Path) {
-    fs::File::options().write(true).open(disk).and_then(|file| file.set_len(5 << 29)).or_fail();
-    let script = disk.with_extension("sfdisk");
-    fs::write(&script, ",1GiB\n").or_fail();
-    for arguments in [["--relocate", "gpt-bak-std"], ["-N", "4"]] {
-        let input = fs::File::open(&script).or_fail();
-        output(Command::new("/usr/sbin/sfdisk").args(arguments).arg(disk).stdin(input)).unwrap();
-    }
 }
 
 /// Waits until every service is healthy. None of the `examples` may have been refused a system call.

@@ -23,8 +23,12 @@ pub struct Six {
 
 impl Six {
     pub fn prepare(name: &str, machines: u8) -> Self {
+        Self::prepare_from(Image::Cluster, name, machines)
+    }
+
+    pub fn prepare_from(image: Image, name: &str, machines: u8) -> Self {
         let artifacts = Artifacts::from_environment().or_fail();
-        let mut owned = OwnedCluster::prepare(&artifacts, name, Image::Cluster, machines).or_fail();
+        let mut owned = OwnedCluster::prepare(&artifacts, name, image, machines).or_fail();
         owned.fleet.slow_clocks();
         Self { owned, ids: Vec::new(), rows: BTreeSet::new() }
     }
