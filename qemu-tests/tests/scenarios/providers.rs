@@ -1,5 +1,5 @@
 //! The deployment guide on imitations of three providers, from one image that names no owner, gateway or network:
-//! flash, boot, enroll with nothing but an invite, verify. Then all three reboot, take one release and keep their settings.
+//! flash, boot, enroll with nothing but an invite, verify. Then all three reboot, take one release (in QEMU, only the third) and keep their settings.
 //!
 //! * Hetzner: BIOS, a /32 lease with an off-link gateway, and the owner from `image customize`.
 //! * Vultr: UEFI, a private card without a router before the public one, and the owner by the console code.
@@ -33,7 +33,7 @@ const ROUTER: &str = "10.0.2.2";
 const UPDATE_URL: &str = "http://10.0.2.2:8480";
 /// Closed for one minute a day.
 const WINDOW: &str = "00:01-00:00";
-/// Fetching, writing and reading back a release on three emulated machines at once.
+/// Fetching, writing and reading back a release on an emulated machine.
 const UPDATE_LIMIT: Duration = Duration::from_secs(1200);
 
 #[test]
@@ -64,6 +64,13 @@ fn three_providers_machines_from_one_image_enroll_reboot_and_update() {
     owned.lead_through(ALL);
     owned.told("they are a cluster");
 
+    // One VM shows that GRUB updates, and that a config drive's address lasts. The scenario `update` covers UEFI.
+    let is_emulated = Backend::current() == Backend::Qemu;
+    let updated: &[usize] = if is_emulated { &[DIGITALOCEAN] } else { &[DIGITALOCEAN, VULTR, HETZNER] };
+    for machine in ALL.into_iter().filter(|machine| !updated.contains(machine)) {
+        owned.wait_past_trial(&ids[machine]);
+        owned.orama::<Value>(&["node", "update", &ids[machine], "--pause"]).or_fail();
+    }
     let publisher = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
     publisher.publish(Image::GenericNext).or_fail();
     owned.fleet.power_cut().or_fail();
@@ -72,11 +79,11 @@ fn three_providers_machines_from_one_image_enroll_reboot_and_update() {
     owned.wait_healthy(3);
     owned.told("they are back after a power outage");
 
-    for id in &ids {
+    for id in updated.iter().map(|machine| &ids[*machine]) {
         owned.wait_past_trial(id);
         owned.orama::<Value>(&["node", "update", id, "--check"]).or_fail();
     }
-    for machine in [DIGITALOCEAN, VULTR, HETZNER] {
+    for &machine in updated {
         update(&mut owned, machine, &ids[machine]);
     }
     owned.wait_healthy(3);
