@@ -39,7 +39,8 @@ fn tests_that_name_their_folder_are_compiled_again_in_another_clone() {
         let source = root().join(&path);
         let manifest = source.ancestors().find_map(|it| std::fs::read_to_string(it.join("Cargo.toml")).ok());
         assert!(
-            manifest.unwrap().contains(FOR_TESTS),
+            path.starts_with("crates/testing/")
+                || manifest.unwrap().contains(&format!("{FOR_TESTS}.workspace")),
             "the package of {path} needs the dev-dependency {FOR_TESTS}"
         );
     }

@@ -1,5 +1,6 @@
 //! Debian's Redis as a demanding service on three nodes: it opens `/dev/stdout` for its log, needs 50 s to save its data when it
 //! stops, and has no backup. A second profile has a prepare step that creates its file and then fails.
+//! No client writes throughout: each key adds 50 s to a stop, and the power cut drops what Redis has not saved.
 
 use std::fs;
 use std::time::Duration;
@@ -113,13 +114,19 @@ fn enrolled() -> OwnedCluster {
     owned
 }
 
-/// Every service must become healthy, except the one whose step never succeeds.
+/// Every service must become healthy, except the one whose step never succeeds, and every node a voter.
 fn wait_for_services(owned: &OwnedCluster) {
-    owned.wait("the services", || {
-        let mut services = owned.status(NODE).map_err(|error| error.to_string())?.services;
+    (1..=NODES).for_each(|last| wait_for_services_of(owned, &format!("node-10.0.0.{last}")));
+}
+
+fn wait_for_services_of(owned: &OwnedCluster, node: &str) {
+    owned.wait(&format!("the services of {node}"), || {
+        let mut services = owned.status(node).map_err(|error| error.to_string())?.services;
         let unfinished = services.remove("unfinished").expect("the second profile");
         assert_eq!(unfinished.pid, None, "it was started on the partial result of its step");
-        let is_settled = unfinished.state == ServiceState::Failed && services.values().all(|it| it.healthy);
+        let is_settled = unfinished.state == ServiceState::Failed
+            && services.values().all(|it| it.healthy)
+            && services["rqlite"].voters.len() == NODES;
         if is_settled { Ok(()) } else { Err(format!("{unfinished:?} {services:?}")) }
     });
 }

@@ -1,5 +1,6 @@
 //! The deployment guide on imitations of three providers, from one image that names no owner, gateway or network:
-//! flash, boot, enroll with nothing but an invite, verify. Then all three reboot, take one release (in QEMU, only the third) and keep their settings.
+//! flash, boot, enroll with nothing but an invite, verify. Then all three reboot, take one release and keep their settings.
+//! In QEMU only DigitalOcean's machine is updated.
 //!
 //! * Hetzner: BIOS, a /32 lease with an off-link gateway, and the owner from `image customize`.
 //! * Vultr: UEFI, a private card without a router before the public one, and the owner by the console code.
@@ -64,7 +65,7 @@ fn three_providers_machines_from_one_image_enroll_reboot_and_update() {
     owned.lead_through(ALL);
     owned.told("they are a cluster");
 
-    // One VM shows that GRUB updates, and that a config drive's address lasts. The scenario `update` covers UEFI.
+    // One VM shows an update through GRUB, and that a config drive's address survives it. `update` covers UEFI.
     let is_emulated = Backend::current() == Backend::Qemu;
     let updated: &[usize] = if is_emulated { &[DIGITALOCEAN] } else { &[DIGITALOCEAN, VULTR, HETZNER] };
     for machine in ALL.into_iter().filter(|machine| !updated.contains(machine)) {

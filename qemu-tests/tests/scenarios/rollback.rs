@@ -1,6 +1,7 @@
 //! Follows docs/runbooks/failed-update.md, command by command, on a node that only its owner can unlock. A release that gets
 //! no network rolls back by itself; on a working network the wait for the owner costs no boot attempt; after its trial the
-//! owner rolls it back, and its fix is installed.
+//! owner rolls it back, and its fix is installed. One node keeps its many boots and downloads affordable;
+//! `upgrade_cluster` rolls back three.
 
 use std::time::Duration;
 

@@ -20,7 +20,7 @@ struct Rows {
     _connect: Process,
 }
 
-/// Starts the client. It uses the gateways that the cluster's commands use at this moment.
+/// Starts the client. It keeps the gateways and key in `owned.access`; a later `lead_through` does not affect it.
 pub fn writer(owned: &OwnedCluster) -> Writer {
     let (database, (connect, _)) = (owned.database().or_fail(), kit::connect(owned, &["rqlite"]));
     Writer::start(owned, "rqlite", Rows { database, _connect: connect })

@@ -39,6 +39,8 @@ impl Documents {
     /// Returns the body and the HTTP status. If an address in `entries` gives no response, the next one is tried.
     fn request(&self, item: u64, more: &[&str]) -> Result<(String, u16), String> {
         let mut failure = String::new();
+        // The limit includes the TLS handshake, so it is short only if another address can be tried.
+        let connect_seconds = if self.entries.len() > 1 { "2" } else { "30" };
         for entry in
             self.entries.iter().cycle().skip(item as usize % self.entries.len()).take(self.entries.len())
         {
@@ -46,7 +48,7 @@ impl Documents {
             curl.env_clear().args([
                 "-sS",
                 "--connect-timeout",
-                "2",
+                connect_seconds,
                 "--max-time",
                 "30",
                 "-w",
