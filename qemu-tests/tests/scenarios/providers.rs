@@ -1,6 +1,5 @@
 //! The deployment guide on imitations of three providers, from one image that names no owner, gateway or network:
-//! flash, boot, enroll with nothing but an invite, verify. Then all three reboot, take one release and keep their settings.
-//! In QEMU only DigitalOcean's machine is updated.
+//! flash, boot, enroll with nothing but an invite, verify. They keep their settings through a reboot and an update.
 //!
 //! * Hetzner: BIOS, a /32 lease with an off-link gateway, and the owner from `image customize`.
 //! * Vultr: UEFI, a private card without a router before the public one, and the owner by the console code.
