@@ -27,7 +27,7 @@ pub enum Image {
     Shipped,
     /// The product with a vault-guardian and rqlite: a node that keeps the keys of others.
     Keeper,
-    /// The published profiles with an owner and an update server, for the pages of the manual.
+    /// All shipped services, with a built-in owner and update server. Scenarios that follow the manual boot it.
     Whole,
     /// The release after that.
     WholeNext,

@@ -89,8 +89,8 @@ pub fn partition(disk: &Path, name: &str) -> Result<Extent, DiskError> {
     Ok(Extent { offset: entry.start * SECTOR_BYTES, length: entry.size * SECTOR_BYTES })
 }
 
-/// Enlarges a fresh image to a data partition of 1 GiB. Every service beside a backup or a download needs that
-/// room, and a process node does not grow its partition.
+/// Enlarges a fresh image to a data partition of 1 GiB. A node with all services needs that room for a
+/// backup or a downloaded release, and a process node does not grow its partition.
 pub fn enlarge(disk: &Path) -> Result<(), DiskError> {
     let failed = |source| DiskError::File { what: "enlarging", path: disk.to_owned(), source };
     open(disk)?.set_len(5 << 29).map_err(failed)?;

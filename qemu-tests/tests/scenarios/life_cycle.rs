@@ -114,7 +114,7 @@ fn enrolled() -> OwnedCluster {
     owned
 }
 
-/// Every service must become healthy, except the one whose step never succeeds, and every node a voter.
+/// Waits until every node is a voter of rqlite, and every service but `unfinished` is healthy.
 fn wait_for_services(owned: &OwnedCluster) {
     (1..=NODES).for_each(|last| wait_for_services_of(owned, &format!("node-10.0.0.{last}")));
 }

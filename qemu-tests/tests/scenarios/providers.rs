@@ -64,7 +64,7 @@ fn three_providers_machines_from_one_image_enroll_reboot_and_update() {
     owned.lead_through(ALL);
     owned.told("they are a cluster");
 
-    // One VM shows an update through GRUB, and that a config drive's address survives it. `update` covers UEFI.
+    // QEMU updates only the machine with GRUB and a config drive, to save time. The scenario `update` covers UEFI.
     let is_emulated = Backend::current() == Backend::Qemu;
     let updated: &[usize] = if is_emulated { &[DIGITALOCEAN] } else { &[DIGITALOCEAN, VULTR, HETZNER] };
     for machine in ALL.into_iter().filter(|machine| !updated.contains(machine)) {

@@ -1,6 +1,6 @@
 //! The Python example keeps rows in PostgreSQL, answers on its public name with a credential, and returns with the
-//! rows after a power cut. On the process backend it also gets a second control-plane node and a worker,
-//! new credentials and empty folders.
+//! rows after a power cut. On the process backend the cluster has two control-plane nodes and a worker,
+//! and the scenario also sets the data aside, changes a credential and restores a backup.
 
 use std::fs;
 
