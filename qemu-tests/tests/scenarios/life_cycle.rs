@@ -6,14 +6,14 @@ use std::fs;
 use std::time::Duration;
 
 use orama_protocol::agent::ServiceState;
-use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::owned::OwnedCluster;
 use qemu_tests::resp::Answer;
 use qemu_tests::vm::Start;
 use serde_json::Value;
 
+use crate::examples::kit;
 use crate::own_service::{debian_12, redis, service};
 use crate::providers::unlock;
 
@@ -100,7 +100,7 @@ fn enrolled() -> OwnedCluster {
     let published = artifacts.image(Image::Published).or_fail().display().to_string();
     let build = ["image", "build", "--from", &published, "--libraries", &debian_12(), "--service", &source];
     let built: Value = owned.orama(&[&build[..], &["--out", &out]].concat()).or_fail();
-    let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
+    let owner = kit::owner();
     let image = built["disk"].as_str().expect("a disk");
     owned.orama::<Value>(&["image", "customize", image, "--owner", &owner, "--out", &disk]).or_fail();
     qemu_tests::disk::enlarge(disk.as_ref()).or_fail();

@@ -11,16 +11,17 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use orama_protocol::update::UpdateState;
-use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::backend::Backend;
 use qemu_tests::outcome::OrFail;
-use qemu_tests::owned::{OWNER, OwnedCluster};
+use qemu_tests::owned::OwnedCluster;
 use qemu_tests::publisher::Publisher;
 use qemu_tests::scenario::BOOT_LIMIT;
 use qemu_tests::segment;
 use qemu_tests::vm::{Console, Devices, Start};
 use serde_json::Value;
+
+use crate::examples::kit::{self, UPDATE_URL};
 
 const HETZNER: usize = 0;
 const VULTR: usize = 1;
@@ -30,7 +31,6 @@ const ALL: [usize; 3] = [HETZNER, VULTR, DIGITALOCEAN];
 const HETZNER_GATEWAY: &str = "172.31.1.1";
 /// The host, as the segment's machines see it.
 const ROUTER: &str = "10.0.2.2";
-const UPDATE_URL: &str = "http://10.0.2.2:8480";
 /// Closed for one minute a day.
 const WINDOW: &str = "00:01-00:00";
 /// Fetching, writing and reading back a release on an emulated machine.
@@ -119,7 +119,7 @@ fn imitate_networks(owned: &mut OwnedCluster) {
 
 /// The guide's step 1.
 fn flash(owned: &mut OwnedCluster, artifacts: &Artifacts) {
-    let owner = SecretKey::from_bytes(&OWNER).or_fail().public_key().address().to_string();
+    let owner = kit::owner();
     let path = |name: &str| owned.fleet.folder().join(name).display().to_string();
     let [customized, unowned, fixed, drive, user_data, network_config] =
         ["customized.img", "unowned.img", "fixed.img", "seed.iso", "user-data", "network-config"].map(path);
