@@ -7,7 +7,7 @@ use orama_testing::wait::until;
 
 use crate::harness::member::Member;
 use crate::harness::node::AGENT_TOKEN;
-use crate::harness::{FakeNode, Gateway, eventually};
+use crate::harness::{FakeNode, Gateway};
 
 /// With the gateway's three guardians and the one that joins: 250.
 const NODES: std::ops::RangeInclusive<u8> = 2..=250;
@@ -50,11 +50,9 @@ async fn each_of_250_members_hears_of_a_new_one_within_seconds() {
         .spawn()
         .unwrap();
     let before: Vec<usize> = members.iter().map(Member::statuses).collect();
-    let visited = async || {
-        let again = members.iter().zip(&before).all(|(member, before)| member.statuses() > *before);
-        again.then_some(())
-    };
-    eventually("the program has asked everybody", visited).await;
+    for (member, before) in members.iter().zip(before) {
+        until("the program's visit to a member", || member.statuses() > before).await;
+    }
     let status = std::fs::read_to_string(format!("/proc/{}/status", program.id())).unwrap();
     program.kill().unwrap();
     program.wait().unwrap();

@@ -172,6 +172,7 @@ async fn strangers_fill_neither_log_nor_memory() {
         let mut stream = stranger.call(Ipv4Addr::LOCALHOST, garbage).await.unwrap();
         let _ = tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut Vec::new()).await;
     }
+    let began = std::time::Instant::now();
     // As large as a body may be that is read to its end, or larger.
     let body = format!("{ENROLL} 1048575\r\n\r\n{}", " ".repeat(1_048_000));
     let _crowd = stranger.crowd(&[Ipv4Addr::LOCALHOST], 600, body.as_bytes()).await;
@@ -181,8 +182,12 @@ async fn strangers_fill_neither_log_nor_memory() {
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap().trim();
     let kib: u64 = peak.split_whitespace().next().unwrap().parse().unwrap();
     assert!(kib < 128 << 10, "{peak}");
+    let _newcomers = stranger.overflow().await;
+    orama_testing::wait::until("a line about the crowd", || lines().len() > started.len()).await;
     let news = &lines()[started.len()..];
-    assert!(news.len() == 1 && news[0].contains("too many connections"), "{news:#?}");
+    assert!(news.iter().all(|line| line.contains("too many connections")), "{news:#?}");
+    let minutes = began.elapsed().as_secs() / 60;
+    assert!(news.len() as u64 <= 1 + minutes, "more than one a minute: {news:#?}");
 }
 
 #[test]

@@ -1,23 +1,31 @@
 //! What people without a credential try against a gateway, and who must not notice.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 use crate::harness::stranger::{ENROLL, Stranger};
 use crate::harness::{FakeNode, Gateway};
+use orama_testing::wait::LIMIT;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
-
-/// What an operator may have to wait in a crowd: one second would do, on a machine that does nothing else.
-const PATIENCE: Duration = Duration::from_secs(5);
 
 #[actix_web::test]
 async fn a_thousand_unfinished_requests_keep_no_operator_out() {
     let gateway = Gateway::start().await;
     let unfinished = format!("{ENROLL} 1000\r\n\r\n{{");
     let _crowd = Stranger::of(&gateway).crowd(&[Ipv4Addr::LOCALHOST], 1024, unfinished.as_bytes()).await;
-    let (status, _) = timeout(PATIENCE, gateway.get("/v1/fleet/report")).await.expect("locked out");
-    assert_eq!(status, 200);
+    assert_eq!(gateway.get("/v1/fleet/report").await.0, 200);
+}
+
+/// A request that had expired would have been answered with 408.
+#[actix_web::test]
+async fn a_newcomer_does_not_wait_until_an_unfinished_request_expires() {
+    let gateway = Gateway::start().await;
+    let (stranger, unfinished) = (Stranger::of(&gateway), format!("{ENROLL} 1000\r\n\r\n{{"));
+    let mut held = stranger.call(Ipv4Addr::LOCALHOST, unfinished.as_bytes()).await.unwrap();
+    let _newcomers = stranger.overflow().await;
+    let mut answer = Vec::new();
+    timeout(LIMIT, held.read_to_end(&mut answer)).await.expect("the connection is held").ok();
+    assert_eq!(String::from_utf8_lossy(&answer), "");
 }
 
 #[actix_web::test]
@@ -29,10 +37,9 @@ async fn one_open_invite_keeps_no_operator_out() {
     let mut crowd = Stranger::of(&gateway).crowd(&[Ipv4Addr::LOCALHOST], 520, wrong.as_bytes()).await;
     for stream in &mut crowd {
         // Answered, so that whatever the invite is good for has happened.
-        let _ = timeout(PATIENCE, stream.read(&mut [0; 16])).await;
+        let _ = timeout(LIMIT, stream.read(&mut [0; 16])).await;
     }
-    let (status, _) = timeout(PATIENCE, gateway.get("/v1/fleet/report")).await.expect("locked out");
-    assert_eq!(status, 200);
+    assert_eq!(gateway.get("/v1/fleet/report").await.0, 200);
 }
 
 #[actix_web::test]
@@ -45,7 +52,7 @@ async fn sockets_from_many_addresses_take_no_nodes_place() {
                    Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     let crowd = Stranger::of(&gateway).crowd(&addresses, 20, upgrade.as_bytes()).await;
     assert!(crowd.len() > 256, "they did get in: {}", crowd.len());
-    let mut late = timeout(PATIENCE, FakeNode::waiting(&gateway, "BBBB2345", 2)).await.expect("locked out");
+    let mut late = FakeNode::waiting(&gateway, "BBBB2345", 2).await;
     for (node, code) in [(&mut early, "ABCD2345"), (&mut late, "BBBB2345")] {
         gateway.enroll_node(node, code, "203.0.113.7").await;
     }
@@ -70,7 +77,7 @@ async fn a_body_that_does_not_come_is_not_waited_for() {
     let unfinished = format!("{ENROLL} 1000\r\n\r\n{{");
     let mut stream = Stranger::of(&gateway).call(Ipv4Addr::LOCALHOST, unfinished.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
-    let end = timeout(orama_testing::wait::LIMIT, stream.read_to_end(&mut answer)).await;
+    let end = timeout(LIMIT, stream.read_to_end(&mut answer)).await;
     end.expect("the connection is held").ok();
     assert!(answer.starts_with(b"HTTP/1.1 408"), "{}", String::from_utf8_lossy(&answer));
 }

@@ -1,27 +1,29 @@
 //! A node that enrolls by script.
 
 use std::pin::Pin;
-use std::time::Duration;
+use std::rc::Rc;
 
 use actix_web::web::Bytes;
 use awc::error::WsProtocolError;
 use awc::ws::{Frame, Message};
-use futures_util::stream::LocalBoxStream;
 use futures_util::{Sink, SinkExt, StreamExt};
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{ENROLL_PROTOCOL, ENROLL_SOCKET_PATH, GatewayMessage, NodeConfig, NodeMessage};
 use orama_protocol::recovery::RecoveryRequest;
+use orama_testing::wait::LIMIT;
+use tokio::sync::{Mutex, mpsc};
+use tokio::task::JoinHandle;
 
 use super::{Gateway, public_key};
 
-/// Longest wait for a frame; the gateway's own limits are shorter, but for waiting itself.
-const WAIT: Duration = Duration::from_secs(20);
-
 pub const AGENT_TOKEN: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
+type Sender = Pin<Box<dyn Sink<Message, Error = WsProtocolError>>>;
+
 pub struct FakeNode {
-    sink: Pin<Box<dyn Sink<Message, Error = WsProtocolError>>>,
-    stream: LocalBoxStream<'static, Result<Frame, WsProtocolError>>,
+    sink: Rc<Mutex<Sender>>,
+    frames: mpsc::UnboundedReceiver<Frame>,
+    _reader: Reader,
     /// The configuration that it was offered last.
     pub config: Option<NodeConfig>,
     /// The owner's wish that came with it.
@@ -53,8 +55,18 @@ impl FakeNode {
         let url = gateway.url(ENROLL_SOCKET_PATH).replace("https:", "wss:");
         let request = gateway.client.ws(url).bearer_auth(credential).max_frame_size(1 << 20);
         let (_, framed) = request.connect().await.map_err(|error| error.to_string())?;
-        let (sink, stream) = framed.split();
-        Ok(Self { sink: Box::pin(sink), stream: stream.boxed_local(), config: None, recovery: None })
+        let (sink, mut stream) = framed.split();
+        let sink = Rc::new(Mutex::new(Box::pin(sink) as Sender));
+        let (pongs, (received, frames)) = (sink.clone(), mpsc::unbounded_channel());
+        let reader = actix_web::rt::spawn(async move {
+            while let Some(Ok(frame)) = stream.next().await {
+                if let Frame::Ping(payload) = &frame {
+                    let _ = pongs.lock().await.send(Message::Pong(payload.clone())).await;
+                }
+                let _ = received.send(frame);
+            }
+        });
+        Ok(Self { sink, frames, _reader: Reader(reader), config: None, recovery: None })
     }
 
     /// Connected, and waiting under its code.
@@ -71,7 +83,7 @@ impl FakeNode {
 
     /// Errors are left alone: the gateway may have closed already, and the test reads why.
     pub async fn frame(&mut self, message: Message) {
-        let _ = self.sink.send(message).await;
+        let _ = self.sink.lock().await.send(message).await;
     }
 
     /// The next message; none: the gateway closed the socket.
@@ -94,16 +106,15 @@ impl FakeNode {
 
     async fn next_frame(&mut self) -> Heard {
         loop {
-            let frame = tokio::time::timeout(WAIT, self.stream.next()).await.expect("the gateway is silent");
-            match frame {
-                Some(Ok(Frame::Text(text))) => return Heard::Text(text),
-                Some(Ok(Frame::Ping(payload))) => self.frame(Message::Pong(payload)).await,
-                Some(Ok(Frame::Close(reason))) => {
+            match tokio::time::timeout(LIMIT, self.frames.recv()).await.expect("the gateway is silent") {
+                Some(Frame::Text(text)) => return Heard::Text(text),
+                Some(Frame::Ping(_)) => {}
+                Some(Frame::Close(reason)) => {
                     let text = reason.and_then(|reason| reason.description).unwrap_or_default();
                     return Heard::Closed(text);
                 }
-                Some(Ok(other)) => panic!("unexpected frame {other:?}"),
-                Some(Err(_)) | None => return Heard::Closed(String::new()),
+                Some(other) => panic!("unexpected frame {other:?}"),
+                None => return Heard::Closed(String::new()),
             }
         }
     }
@@ -128,6 +139,15 @@ impl FakeNode {
 
     pub async fn progress(&mut self, step: &str) {
         self.say(NodeMessage::Progress { step: step.into() }).await;
+    }
+}
+
+/// The task that answers pings even while the test is busy elsewhere, as a real node does.
+struct Reader(JoinHandle<()>);
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.0.abort();
     }
 }
 

@@ -52,4 +52,11 @@ impl Stranger {
         let calls = (0..each).flat_map(|_| addresses).map(|from| self.call(*from, said));
         stream::iter(calls).buffer_unordered(64).filter_map(async |stream| stream).collect().await
     }
+
+    /// Opens more connections than the gateway has room for, and sends nothing. Without handshakes to compute, they
+    /// all arrive before the first one expires, which a crowd on a busy machine may not.
+    pub async fn overflow(&self) -> Vec<TcpStream> {
+        let connect = async |_| TcpStream::connect(self.gateway).await.unwrap();
+        stream::iter(0..600).then(connect).collect().await
+    }
 }
