@@ -24,7 +24,7 @@ use crate::services::{
 };
 use crate::supervise::{INTENSITY, lock, supervise};
 
-const SOON: Duration = Duration::from_secs(30);
+const SOON: Duration = orama_testing::wait::LIMIT;
 
 /// A child in its own process group. A pipe stands in for the pidfd: the child holds the write end as its
 /// standard input, so the read end sees EOF when it exits.

@@ -209,9 +209,7 @@ async fn a_log_is_bounded_and_readable_while_a_service_writes_hard() {
     house.start().await;
     house.running("olric").await;
     let size = |name: &str| std::fs::metadata(house.logs.path().join(name)).map_or(0, |data| data.len());
-    let deadline = Instant::now() + SOON;
-    let mut reads = 0;
-    while size("olric.log.1") == 0 || reads < 20 {
+    let read = async || {
         let text = house.tail("olric", 100).await.unwrap();
         for note in 0..3 {
             house.registry.facts.refusals().record("olric", Call::new(note, [0; 6]), Consequence::Runs);
@@ -220,8 +218,14 @@ async fn a_log_is_bounded_and_readable_while_a_service_writes_hard() {
         let whole = &lines[..lines.len().saturating_sub(1)];
         assert!(whole.iter().all(|text| *text == line || text.contains("[agent]")), "{text}");
         assert!(size("olric.log") <= ROTATE_BYTES && size("olric.log.1") <= ROTATE_BYTES);
-        reads += 1;
-        assert!(Instant::now() < deadline, "never rotated");
+    };
+    let rotated = async || {
+        read().await;
+        size("olric.log.1") > 0
+    };
+    orama_testing::wait::eventually("the first rotation", rotated).await;
+    for _ in 0..20 {
+        read().await;
     }
     house.stop_all().await;
     let files: Vec<_> =

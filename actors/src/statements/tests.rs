@@ -216,7 +216,7 @@ async fn after_a_panic_the_actor_continues_with_what_is_stored() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(30), restarted).await.unwrap();
+    tokio::time::timeout(orama_testing::wait::LIMIT, restarted).await.unwrap();
     assert_eq!(node.accept(signed(CLUSTER, 1, "0.9", None)).await.unwrap_err().status(), 409);
     assert_eq!(node.accept(signed(CLUSTER, 3, "1.1", None)).await.unwrap(), Taken::New);
 }

@@ -87,8 +87,9 @@ impl Drop for Keeper {
 }
 
 impl Keeper {
+    /// Returns a client with the timeouts of a reshare, which is what stores shares on a running node.
     fn client(&self, digit: char) -> GuardianClient {
-        GuardianClient::new(String::from(digit).repeat(64), self.port)
+        GuardianClient::new(String::from(digit).repeat(64), self.port).patient()
     }
 
     /// Calls the guardian's store on a thread that may block.

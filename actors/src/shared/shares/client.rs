@@ -115,7 +115,8 @@ impl GuardianClient {
     }
 
     /// A client that waits for slow guardians.
-    pub(crate) fn patient(&self) -> Self {
+    #[doc(hidden)]
+    pub fn patient(&self) -> Self {
         let (timeout, store_timeout) = PATIENT_TIMEOUTS;
         Self { timeout, store_timeout, ..self.clone() }
     }

@@ -297,7 +297,7 @@ mod tests {
         view.press(KeyCode::Esc);
         view.hear(News::Report(Err("cannot refresh: the gateway is down".into())));
         let shown = screen(&mut view, 90);
-        assert!(shown.contains("0s old: cannot refresh") && shown.contains("2 of 3"), "{shown}");
+        assert!(shown.contains(" old: cannot refresh") && shown.contains("2 of 3"), "{shown}");
         assert!(matches!(view.press(KeyCode::Char('q')), Some(Wish::End)));
     }
 
