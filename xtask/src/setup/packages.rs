@@ -85,8 +85,17 @@ pub const UNPACKED: [(Need, &[&str]); 2] = [
 pub const SHIPPED: [&str; 4] = ["caddy", "haproxy", "prometheus-node-exporter", "redis-server"];
 
 /// Some unit tests run these packages' programs on plain files. The unit tier installs nothing.
-pub const UNIT_PACKAGES: [&str; 8] =
-    ["cryptsetup-bin", "dosfstools", "e2fsprogs", "fdisk", "git", "mtools", "python3", "squashfs-tools"];
+pub const UNIT_PACKAGES: [&str; 9] = [
+    "cryptsetup-bin",
+    "dosfstools",
+    "e2fsprogs",
+    "fdisk",
+    "git",
+    "kmod",
+    "mtools",
+    "python3",
+    "squashfs-tools",
+];
 
 /// Programs that Debian lacks: conda-forge's package and version, and the Go module. Debian 12's rclone cannot
 /// serve S3.
