@@ -303,8 +303,8 @@ impl Checks {
         state.budget.sample(&state.world);
         state.timeline.sample(&state.world);
         state.alarms.sample(&state.world);
-        let led = self.cluster.raft().groups(world::REGISTRY).iter().filter(|it| it.leader.is_some()).count();
-        require!(led <= 1, "raft", [], "the registry is split into {led} groups with a leader");
+        let led = self.cluster.raft().groups(world::REGISTRY).iter().filter(|it| it.commits).count();
+        require!(led <= 1, "raft", [], "the registry is split into {led} groups that commit writes");
         let lost = self.cluster.raft().overwrites();
         require!(lost.is_empty(), "raft", [], "the registry lost committed writes: {}", list(&lost));
         for node in &state.world.nodes {

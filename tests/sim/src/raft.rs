@@ -60,6 +60,8 @@ pub struct Group {
     /// Members whose process runs.
     pub running: BTreeSet<String>,
     pub leader: Option<String>,
+    /// Whether its leader reaches a majority. One that does not still leads until its lease ends.
+    pub commits: bool,
 }
 
 impl Group {
@@ -160,6 +162,7 @@ impl Raft {
                 group.running.extend(group.members.get(id).cloned());
                 if replica.leads && state.last(*key).origin == *origin {
                     group.leader = Some(id.clone());
+                    group.commits |= replica.commits;
                 }
             }
             group

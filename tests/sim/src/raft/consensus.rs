@@ -37,6 +37,8 @@ pub struct Replica {
     pub directive: Directive,
     pub aside: Option<Position>,
     pub leads: bool,
+    /// Whether it reached a majority when it last led a round.
+    pub commits: bool,
     /// Node id and Raft address.
     pub leader: Option<(String, SocketAddrV4)>,
     /// From a leader or, if it leads, from a majority.
@@ -128,6 +130,7 @@ impl State {
             aside: None,
             leads: false,
             leader: None,
+            commits: false,
             heard: None,
             election_at: Duration::MAX,
             full_at: None,
@@ -387,7 +390,9 @@ impl State {
         for (follower, _) in reached.iter().filter(|(other, _)| *other != key) {
             self.follow(*follower, &options, own);
         }
-        if is_majority(&servers, reached.iter().filter(|(_, is_voter)| *is_voter).count()) {
+        let commits = is_majority(&servers, reached.iter().filter(|(_, is_voter)| *is_voter).count());
+        self.replica(key).commits = commits;
+        if commits {
             self.replica(key).heard = Some(now);
             self.apply(key, own.last);
             self.committed.entry(options.service).or_default().insert(self.log[own.last].origin, own.last);

@@ -181,7 +181,8 @@ fn a_recovery_continues_from_the_log_of_its_source() {
         nodes.wait().await;
         assert_eq!((nodes.group().leader.as_deref(), nodes.rows()), (Some("n3"), 1));
         assert!(nodes.is_ready(2) && nodes.hosts[2].read("/data/db/raft/aside/raft.db").is_none());
-        assert_eq!(nodes.raft.groups(REGISTRY).len(), 2, "the former group still has a majority");
+        let commits = Vec::from_iter(nodes.raft.groups(REGISTRY).iter().map(|group| group.commits));
+        assert_eq!(commits, [true, true], "the former group still has a majority");
     });
 }
 
