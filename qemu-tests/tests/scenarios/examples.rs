@@ -54,6 +54,9 @@ fn live_in_a_cluster(run: &str, names: &[&str]) {
     };
     each(owned, names, |client, name| client.work(name));
     write(owned, "kept");
+    if names.contains(&"postgres") {
+        each(owned, &["postgres"], |client, _| client.administer_postgres());
+    }
     // The writer uses a file server here, since the scenario `own_data` runs one against `notes`.
     let files = if names.contains(&"nginx") { "nginx" } else { "tomcat" };
     let (_orama, printed) = kit::connect(owned, &[files, "--listen", "0"]);
@@ -77,6 +80,11 @@ fn live_in_a_cluster(run: &str, names: &[&str]) {
     }
     kit::reboot(owned, 0);
     has_data(owned, "a reboot");
+    if names.contains(&"postgres") {
+        let log: Value = owned.orama(&["node", "logs", NODE, "--service", "postgres"]).or_fail();
+        let log = log.to_string();
+        assert!(log.contains("CREATE INDEX") && !log.contains("PASSWORD"), "{log}");
+    }
     // Neither file server syncs what it acknowledges, so a power cut may lose the latest documents.
     writer.finish(owned);
     owned.fleet.machine(0).power_cut().or_fail();

@@ -245,6 +245,21 @@ impl Client<'_> {
         }
     }
 
+    /// Changes a setting that lasts, and vacuums a table of 313 MB, which takes 64 MiB of shared memory.
+    pub fn administer_postgres(&self) {
+        let statements = [
+            "ALTER SYSTEM SET log_statement = 'ddl'",
+            "SELECT pg_reload_conf()",
+            "CREATE UNLOGGED TABLE wide WITH (fillfactor = 10) AS SELECT n, repeat('x', 700) FROM generate_series(1, 40000) n",
+            "CREATE INDEX ON wide (n); CREATE INDEX ON wide (n DESC)",
+            "VACUUM wide",
+            "DROP TABLE wide",
+        ];
+        for statement in statements {
+            output(&mut self.postgres(&["psql", "-c", statement])).unwrap();
+        }
+    }
+
     fn curl(&self, service: &str) -> Command {
         let mut curl = self.network.command("/usr/bin/curl");
         curl.env_clear().args([
