@@ -50,3 +50,17 @@ fn a_power_cut_or_a_full_disk_leaves_all_old_files_or_all_new_ones() {
     assert_eq!((0..20).find(|step| !is_cut_at(*step)), Some(6));
     assert!([&data, &files[0], &files[1]].iter().all(|path| path.metadata().unwrap().uid() == UID));
 }
+
+#[test]
+fn data_that_fills_a_third_of_the_volume_is_restored_beside_the_live_copy() {
+    let cluster = Cluster::new("redis", PathBuf::new(), 250);
+    let _disk = Disk::new(&cluster, 1);
+    let (data, archive) = (cluster.volume(1).join("data"), Archive(cluster.volume(1).join("work")));
+    let volume = nix::sys::statvfs::statvfs(&cluster.volume(1)).unwrap();
+    let size = usize::try_from(volume.blocks() * volume.fragment_size() / 3).unwrap();
+    fs::create_dir(&data).and_then(|()| fs::write(data.join("dump"), vec![b'n'; size])).unwrap();
+    archive.pack(&data, &|| Ok(())).unwrap();
+    fs::write(data.join("dump"), vec![b'o'; size]).unwrap();
+    archive.rehearse(&data).and_then(|()| archive.replace(&data, &|| Ok(()))).unwrap();
+    assert!(fs::read(data.join("dump")).unwrap() == vec![b'n'; size]);
+}

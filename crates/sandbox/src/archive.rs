@@ -1,24 +1,26 @@
 //! Copies the data folder of a stopped service to a tar file, and replaces it with the content of one. This runs as
 //! root over names that the service chose, so it follows no symbolic link, and bounds depth, names and disk use.
 
+mod pack;
+mod unpack;
+
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
-use std::io::{BufReader, BufWriter, Error, ErrorKind, Read, Result, Write};
+use std::io::{BufWriter, Error, ErrorKind, Read, Result, Write};
 use std::os::fd::AsFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _};
-use std::path::{Component, Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::path::{Path, PathBuf};
 
 use nix::dir::Dir;
 use nix::errno::Errno;
-use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, RenameFlags, openat, readlinkat, renameat, renameat2};
-use nix::sys::stat::{Mode, fchmod, fstatat, mkdirat};
+use nix::fcntl::{AT_FDCWD, OFlag, RenameFlags, renameat, renameat2};
+use nix::sys::stat::Mode;
 use nix::sys::statvfs::fstatvfs;
-use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, fchownat, symlinkat, syncfs, unlinkat};
+use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, syncfs, unlinkat};
 use sha2::{Digest as _, Sha256};
-use tar::{Builder, EntryType, Header};
 
+use self::pack::Packer;
 use crate::sys;
 
 /// Folders inside each other; each level holds two descriptors and a stack frame.
@@ -29,6 +31,10 @@ const FREE_BYTES: u64 = 4 << 30;
 const FREE_INODES: u64 = 1024;
 /// Written between two checks of the free space.
 const BLOCK_BYTES: usize = 256 * 1024;
+/// The size of a tar header, to which all content is padded.
+const RECORD_BYTES: u64 = 512;
+/// The most stretches of data in one sparse file. Holes after the last are stored as zeros.
+const EXTENTS_MAX: usize = 1 << 16;
 const TAR: &str = "data.tar";
 /// The new data until the switch, and the old data after it.
 const OTHER: &str = "other";
@@ -40,15 +46,23 @@ pub type GoOn<'a> = &'a dyn Fn() -> Result<()>;
 pub struct Archive(pub PathBuf);
 
 impl Archive {
-    /// Regular files, folders and symbolic links, with their permissions; sockets and pipes are left out.
+    /// Packs what every release can restore: regular files, folders and symbolic links. Hard links become copies,
+    /// holes become zeros, and sockets and pipes are left out.
     pub fn pack(&self, data: &Path, go_on: GoOn<'_>) -> Result<()> {
+        self.pack_as(data, false, go_on)
+    }
+
+    /// Also keeps hard links, holes and pipes. Releases before 0.6 refuse an archive that has any.
+    pub fn pack_exactly(&self, data: &Path, go_on: GoOn<'_>) -> Result<()> {
+        self.pack_as(data, true, go_on)
+    }
+
+    fn pack_as(&self, data: &Path, is_exact: bool, go_on: GoOn<'_>) -> Result<()> {
         let top = open_folder(data)?;
         // An interrupted restore may have left all the old data here.
         self.discard_while(go_on)?;
         let file = self.begin()?;
-        let mut tar = Builder::new(BufWriter::with_capacity(BLOCK_BYTES, Guarded { file: &file, go_on }));
-        add_folder(&mut tar, &top, Path::new(""), 0)?;
-        tar.into_inner()?.flush()?;
+        Packer::new(guarded(&file, go_on), is_exact).pack(&top)?;
         go_on()
     }
 
@@ -86,18 +100,21 @@ impl Archive {
         file.write_all_at(piece, offset)
     }
 
+    /// Makes the data folder of a service that has never started here, so that it can be replaced.
+    pub fn make_target(data: &Path, (uid, gid): (u32, u32)) -> Result<()> {
+        crate::datadir::ensure(data, uid, gid)
+    }
+
     /// Finds what would fail [`Self::replace`], as far as that is possible without writing.
     pub fn rehearse(&self, data: &Path) -> Result<()> {
-        let (top, mut bytes) = (open_folder(data)?, 0_u64);
-        self.for_each_entry(&mut |entry, _| {
-            bytes = bytes.saturating_add(entry.header.entry_size()?);
-            Ok(())
-        })?;
-        check_room(&top, bytes)
+        let top = open_folder(data)?;
+        check_room(&top, unpack::room_needed(&File::open(self.0.join(TAR))?)?)
     }
 
     /// Afterwards, and after an error or a power cut at any point, `data` holds either all of the old files or all of
     /// the new ones. They get the owner of `data`. The old ones take up space until [`Self::discard`].
+    ///
+    /// The tar file shrinks as the new files grow, and is gone afterwards, even after an error.
     pub fn replace(&self, data: &Path, go_on: GoOn<'_>) -> Result<()> {
         let old = open_folder(data)?.metadata()?;
         let owner = (Some(Uid::from_raw(old.uid())), Some(Gid::from_raw(old.gid())));
@@ -105,10 +122,10 @@ impl Archive {
         remove_while(&other, go_on)?;
         DirBuilder::new().mode(0o700).create(&other)?;
         let top = open_folder(&other)?;
-        self.for_each_entry(&mut |entry, content| {
-            go_on().and_then(|()| check_room(&top, 0))?;
-            entry.create(&top, owner, content, go_on).map_err(at(&entry.path))
-        })?;
+        let tar = File::options().read(true).write(true).open(self.0.join(TAR))?;
+        // A tar file that begins with zeros reads as empty, so a partly consumed one must never be found again.
+        fs::remove_file(self.0.join(TAR)).and_then(|()| open_folder(&self.0)?.sync_all())?;
+        unpack::consume(tar, &top, owner, go_on)?;
         fchown(&top, owner.0, owner.1)?;
         syncfs(&top)?;
         go_on()?;
@@ -130,78 +147,11 @@ impl Archive {
         DirBuilder::new().mode(0o700).create(&self.0)?;
         File::create_new(self.0.join(TAR))
     }
-
-    fn for_each_entry(&self, each: &mut dyn FnMut(&Entry, &mut dyn Read) -> Result<()>) -> Result<()> {
-        let mut tar = tar::Archive::new(BufReader::new(File::open(self.0.join(TAR))?));
-        let (mut long_path, mut long_target) = (None, None);
-        // Raw, as the crate would read a long name of any size into memory.
-        for content in tar.entries()?.raw(true) {
-            let mut content = content?;
-            let header = content.header().clone();
-            match header.entry_type() {
-                EntryType::GNULongName => long_path = Some(long_name(&mut content)?),
-                EntryType::GNULongLink => long_target = Some(long_name(&mut content)?),
-                EntryType::Regular | EntryType::Directory | EntryType::Symlink => {
-                    let path = long_path.take().unwrap_or_else(|| as_path(&header.path_bytes()));
-                    let target =
-                        long_target.take().or_else(|| header.link_name_bytes().map(|it| as_path(&it)));
-                    let is_name = |part: Component<'_>| matches!(part, Component::Normal(_));
-                    if path.file_name().is_none() || !path.components().all(is_name) {
-                        return Err(at(&path)(invalid("it does not lie inside the data folder")));
-                    }
-                    each(&Entry { header, path, target }, &mut content)?;
-                }
-                _ => return Err(invalid("the archive holds more than files, folders and symbolic links")),
-            }
-        }
-        Ok(())
-    }
 }
 
-struct Entry {
-    header: Header,
-    /// Relative, and without `..`.
-    path: PathBuf,
-    target: Option<PathBuf>,
-}
-
-impl Entry {
-    fn create(
-        &self,
-        top: &File,
-        (uid, gid): (Option<Uid>, Option<Gid>),
-        content: &mut dyn Read,
-        go_on: GoOn<'_>,
-    ) -> Result<()> {
-        let folder = Path::new(".").join(self.path.parent().unwrap_or(Path::new("")));
-        let folder = sys::open_dir_at(top.as_fd(), &folder)?;
-        let name = self.path.file_name().unwrap_or_default();
-        let made = match self.header.entry_type() {
-            EntryType::Symlink => {
-                symlinkat(self.target.as_deref().unwrap_or(Path::new("")), &folder, name)?;
-                return Ok(fchownat(&folder, name, uid, gid, AtFlags::AT_SYMLINK_NOFOLLOW)?);
-            }
-            EntryType::Directory => {
-                mkdirat(&folder, name, Mode::S_IRWXU)?;
-                File::from(sys::open_dir_at(folder.as_fd(), Path::new(name))?)
-            }
-            _ => {
-                let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
-                let file = File::from(openat(&folder, name, flags, Mode::S_IRUSR | Mode::S_IWUSR)?);
-                let mut output = BufWriter::with_capacity(BLOCK_BYTES, Guarded { file: &file, go_on });
-                if std::io::copy(content, &mut output)? != self.header.entry_size()? {
-                    return Err(invalid("the archive ends in the middle of it"));
-                }
-                output.flush()?;
-                drop(output);
-                let modified = UNIX_EPOCH.checked_add(Duration::from_secs(self.header.mtime()?));
-                file.set_modified(modified.unwrap_or(UNIX_EPOCH))?;
-                file
-            }
-        };
-        fchmod(&made, Mode::from_bits_truncate(self.header.mode()? & 0o777))?;
-        Ok(fchown(&made, uid, gid)?)
-    }
+/// Returns a writer that checks `go_on` and the free space before each block.
+fn guarded<'a>(file: &'a File, go_on: GoOn<'a>) -> BufWriter<Guarded<'a>> {
+    BufWriter::with_capacity(BLOCK_BYTES, Guarded { file, go_on })
 }
 
 struct Guarded<'a> {
@@ -235,44 +185,6 @@ fn check_room(on: &File, bytes: u64) -> Result<()> {
         kept >> 20
     );
     Err(Error::new(ErrorKind::StorageFull, why))
-}
-
-fn add_folder(tar: &mut Builder<impl Write>, folder: &File, path: &Path, depth: usize) -> Result<()> {
-    for_each_name(folder, &mut |name| {
-        let path = path.join(name);
-        if depth >= DEPTH_MAX || path.as_os_str().len() >= PATH_LIMIT_BYTES {
-            let why = format!("a path has more than {DEPTH_MAX} names or {} bytes", PATH_LIMIT_BYTES - 1);
-            return Err(invalid(&why));
-        }
-        let status = fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
-        let mut header = Header::new_gnu();
-        header.set_mode(status.st_mode & 0o777);
-        header.set_uid(status.st_uid.into());
-        header.set_gid(status.st_gid.into());
-        header.set_mtime(status.st_mtime.max(0) as u64);
-        header.set_size(0);
-        match status.st_mode & libc::S_IFMT {
-            libc::S_IFDIR => {
-                header.set_entry_type(EntryType::Directory);
-                tar.append_data(&mut header, &path, std::io::empty())?;
-                add_folder(tar, &sys::open_dir_at(folder.as_fd(), name)?.into(), &path, depth + 1)
-            }
-            libc::S_IFLNK => {
-                header.set_entry_type(EntryType::Symlink);
-                tar.append_link(&mut header, &path, readlinkat(folder, name)?)
-            }
-            libc::S_IFREG => {
-                let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-                let file = File::from(openat(folder, name, flags, Mode::empty())?);
-                header.set_entry_type(EntryType::Regular);
-                header.set_size(status.st_size as u64);
-                let mut content = file.take(status.st_size as u64);
-                tar.append_data(&mut header, &path, &mut content)?;
-                if content.limit() == 0 { Ok(()) } else { Err(at(&path)(invalid("it changed meanwhile"))) }
-            }
-            _ => Ok(()),
-        }
-    })
 }
 
 pub(crate) fn remove(path: &Path) -> Result<()> {
@@ -323,16 +235,13 @@ fn for_each_name(folder: &File, each: &mut dyn FnMut(&Path) -> Result<()>) -> Re
     Ok(())
 }
 
-fn open_folder(path: &Path) -> Result<File> {
-    Ok(sys::open_dir_at(AT_FDCWD, path)?.into())
+/// The bits of a mode that an archive keeps. A file never becomes setuid or setgid.
+fn kept_mode(kind: tar::EntryType) -> u32 {
+    if kind.is_dir() { 0o3777 } else { 0o777 }
 }
 
-fn long_name(content: &mut dyn Read) -> Result<PathBuf> {
-    let mut name = Vec::new();
-    if content.take(PATH_LIMIT_BYTES as u64 + 1).read_to_end(&mut name)? > PATH_LIMIT_BYTES {
-        return Err(invalid("a name in the archive is too long"));
-    }
-    Ok(as_path(name.strip_suffix(&[0]).unwrap_or(&name)))
+fn open_folder(path: &Path) -> Result<File> {
+    Ok(sys::open_dir_at(AT_FDCWD, path)?.into())
 }
 
 fn as_path(bytes: &[u8]) -> PathBuf {

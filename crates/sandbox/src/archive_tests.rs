@@ -4,7 +4,12 @@
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Command;
 
+use tar::{EntryType, Header};
+
 use super::*;
+
+#[path = "archive/tree_tests.rs"]
+mod trees;
 
 const ALWAYS: GoOn<'static> = &|| Ok(());
 
@@ -61,6 +66,26 @@ fn a_bad_archive_changes_nothing() {
         header.as_bytes().to_vec()
     };
     let file = |path| entry(EntryType::Regular, path, 0);
+    let edited = |record: Vec<u8>, edit: &dyn Fn(&mut Header)| {
+        let mut header = Header::from_byte_slice(&record).clone();
+        edit(&mut header);
+        header.set_cksum();
+        header.as_bytes().to_vec()
+    };
+    let link = |path, target: &str| {
+        edited(entry(EntryType::Link, path, 0), &|header| {
+            header.as_old_mut().linkname.fill(0);
+            header.set_link_name(target).unwrap();
+        })
+    };
+    let sparse = |offset, length, size| {
+        edited(entry(EntryType::GNUSparse, "holes", length), &|header| {
+            let gnu = header.as_gnu_mut().unwrap();
+            gnu.set_real_size(size);
+            gnu.sparse[0].set_offset(offset);
+            gnu.sparse[0].set_length(length);
+        })
+    };
     for (tar, said) in [
         (file("../escaped"), "inside the data folder"),
         (
@@ -69,6 +94,12 @@ fn a_bad_archive_changes_nothing() {
         ),
         ([entry(EntryType::Symlink, "way", 0), file("way/escaped")].concat(), "way/escaped"),
         ([entry(EntryType::Symlink, "twice", 0), file("twice")].concat(), "exists"),
+        (entry(EntryType::Link, "outside", 0), "inside the data folder"),
+        ([entry(EntryType::Symlink, "way", 0), link("stolen", "way/data/kept")].concat(), "stolen"),
+        (sparse(0, 513, 512), "list of holes"),
+        (sparse(u64::MAX, 1, 512), "list of holes"),
+        (file("unfinished"), "cut short"),
+        (file("sum").iter().map(|byte| if *byte == b'm' { b'n' } else { *byte }).collect(), "damaged"),
         (entry(EntryType::Char, "disk", 0), "more than files"),
         (entry(EntryType::Regular, "short", 9), "in the middle"),
         ([entry(EntryType::GNULongName, "name", 1 << 32), vec![b'a'; 9000]].concat(), "too long"),
@@ -76,6 +107,7 @@ fn a_bad_archive_changes_nothing() {
         archive.write(0, &tar).unwrap();
         let error = archive.replace(&data, ALWAYS).unwrap_err().to_string();
         assert!(error.contains(said), "{said}: {error}");
+        assert!(archive.replace(&data, ALWAYS).is_err(), "{said}: what was consumed is taken for an archive");
         assert!(data.join("kept").exists() && !root.path().join("escaped").exists(), "{said}");
     }
 }
