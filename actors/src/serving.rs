@@ -6,6 +6,7 @@
 //! control plane. A reply can only select among the nodes on which the settings place the service.
 
 mod alarms;
+mod inventory;
 mod machine;
 mod view;
 
@@ -17,6 +18,7 @@ use futures_util::future::join_all;
 use orama_protocol::routes::{SERVING, SETTINGS};
 use orama_protocol::statement::Progress;
 
+pub use self::inventory::own_data;
 use self::view::View;
 use crate::facts::Facts;
 use crate::facts::placement::ServingNodes;
@@ -52,7 +54,7 @@ pub fn start(facts: &Facts, volume_root: &Path) {
 /// Returns if the file cannot be read, so that the supervisor starts it again.
 async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
     let (mut node, mut profiles) = (facts.watch(), facts.watch_profiles());
-    let mut machines = facts.watch_machines();
+    let (mut machines, mut statements) = (facts.watch_machines(), facts.statements().changes());
     if node.wait_for(|node| node.volume_ready).await.is_err() {
         return;
     }
@@ -82,6 +84,8 @@ async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
                 facts.report_alarm(&format!("copies-{service}"), text);
             }
         }
+        let known = facts.clone();
+        let _ = orama_runtime::blocking(move || inventory::report_left_behind(&known)).await;
         // A write that is lost costs nothing, since the node then knows too little and asks again.
         if record != stored && facts.node().volume_ready {
             let new = record.clone();
@@ -96,6 +100,8 @@ async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
             _ = node.changed() => {}
             _ = profiles.changed() => {}
             _ = machines.changed() => {}
+            // A command that sets data aside is marked done afterwards.
+            _ = statements.changed() => {}
             () = tokio::time::sleep(due), if !is_settled => {}
         }
     }

@@ -52,7 +52,8 @@ fn without_a_node(service: &str, record: &ServingNodes, view: &View) -> Option<S
     let is_wanted = view.services[service].assignment.only.as_ref().is_none_or(|named| !named.is_empty());
     let first = view.nodes.first().filter(|first| is_wanted && first.node_id == view.own_id)?;
     Some(format!(
-        "{service} runs on no node: the machine with its data, {}, is gone; to start it on {}, run {}, and restore a backup",
+        "{service} runs on no node: the machine with its data, {}, is gone; to continue on {}, \
+         restore a backup onto that node, then run {}",
         holder.node_id,
         first.node_id,
         steps(service, first, view),

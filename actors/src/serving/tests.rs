@@ -71,18 +71,19 @@ impl Cluster {
 
     /// Adds a machine that has neither a record nor the settings.
     fn add(&mut self, last: u8) {
+        // No profile may have a writable folder below /tmp.
+        let (facts, volume) = (Facts::default(), tempfile::tempdir_in("/var/tmp").unwrap());
         let shipped = PROFILES.map(|(name, rest)| {
             let head = format!(
                 "version = 1\nname = '{name}'\nbinary = '/a'\nuser.uid = 2001\nseccomp.mode = 'audit'\n"
             );
-            let text = head + &rest.concat();
+            let text = head + &rest.concat().replace("/data", &volume.path().join(name).to_string_lossy());
             let policy = Arc::new(Policy::parse(name, &text, &Sets::builtin()).unwrap());
             Shipped {
                 policy,
                 release: Arc::new(ReleaseProfile { service: name.into(), text, ..Default::default() }),
             }
         });
-        let (facts, volume) = (Facts::default(), tempfile::tempdir().unwrap());
         Vault::at(volume.path()).create().unwrap();
         facts.set_identity(Identity { node_id: id(last), wg_ip: address(last), first: None });
         facts.statements().attach(volume.path(), Authority::Gateway);
@@ -445,4 +446,31 @@ async fn the_loop_stores_its_choice_keeps_to_a_stored_one_and_survives_a_failed_
     std::fs::rename(away, folder).unwrap();
     until("the file", || FILE.read(volume.path()).unwrap().unwrap().services.get("db") == Some(&holder(key)))
         .await;
+}
+
+#[actix::test]
+async fn data_that_a_new_placement_leaves_behind_is_named_until_it_is_gone() {
+    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    let folder = cluster.nodes[&1].volume.path().join("db");
+    std::fs::create_dir(&folder).and_then(|()| std::fs::write(folder.join("rows"), "")).unwrap();
+    let found = |cluster: &Cluster, last| {
+        let facts = &cluster.nodes[&last].facts;
+        inventory::report_left_behind(facts);
+        let alarms = Vec::from_iter(facts.alarms().into_iter().map(|alarm| alarm.name));
+        let db = own_data(facts).unwrap().remove("db").unwrap();
+        (db.has_copy, db.served_by, alarms.join(" "))
+    };
+    assert_eq!(found(&cluster, 1), (true, Some(id(1)), String::new()));
+    let reported = own_data(&cluster.nodes[&1].facts).unwrap();
+    assert_eq!(Vec::from_iter(reported.keys()), ["db", "log", "uploads"]);
+
+    cluster.place("db", &[2]).await;
+    assert_eq!(found(&cluster, 1), (true, Some(id(2)), "left-db".into()));
+    assert_eq!(found(&cluster, 2), (true, Some(id(2)), String::new()));
+    assert_eq!(found(&cluster, 3), (false, Some(id(2)), String::new()));
+
+    orama_sandbox::DataCopies::of(vec![folder]).switch(None, "aside-1").unwrap();
+    assert_eq!(found(&cluster, 1), (false, Some(id(2)), String::new()));
+    cluster.nodes[&1].facts.set_volume_ready(false);
+    assert_eq!(own_data(&cluster.nodes[&1].facts), None);
 }

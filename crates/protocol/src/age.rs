@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::gateway::FleetReport;
+use crate::service_data::DataNode;
 
 /// From this age, a release has missed several security updates of the kernel.
 const OLD_DAYS: u64 = 90;
@@ -58,6 +59,9 @@ pub struct ReportWithAges {
     /// One for each version that a reachable node runs. Older nodes and gateways report none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub release_ages: Vec<ReleaseAge>,
+    /// The node that serves each service with data of its own. Older nodes and gateways report none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_nodes: Vec<DataNode>,
 }
 
 impl ReportWithAges {
@@ -68,7 +72,7 @@ impl ReportWithAges {
             oldest.entry(version).and_modify(|known| *known = date.min(*known)).or_insert(date);
         }
         let ages = oldest.into_iter().map(|(version, date)| ReleaseAge::new(version, date, now));
-        Self { report, release_ages: ages.collect() }
+        Self { report, release_ages: ages.collect(), data_nodes: Vec::new() }
     }
 }
 

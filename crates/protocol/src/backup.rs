@@ -27,12 +27,16 @@ pub const RESTORE_CANCEL_PATH: &str = "/v1/backup/restore/cancel";
 pub const AGENT_FILES_PATH: &str = "/v1/agent/files";
 /// The format of a part that is the data folder of a service on one node, as a tar file.
 pub const FILES_FORMAT: &str = "files";
+/// In a [`Restore`], the format of such a part for a node that does not run its service yet.
+pub const UNPLACED_FILES_FORMAT: &str = "files-unplaced";
 /// Most of such a tar file in one request to an agent or its response.
 pub const FILES_PIECE_BYTES: usize = 4 << 20;
 /// Name and format of the part that holds the [`Dump`].
 pub const REGISTRY_PART: &str = "registry";
 /// A table of the [`Dump`] with service, name and value of each credential, for a restore into another cluster.
 pub const CREDENTIALS_TABLE: &str = "credentials_opened";
+/// A table of the [`Dump`] with one cell: the cluster's first secret, from which the stable secrets are derived.
+pub const FIRST_SECRET_TABLE: &str = "first_secret_opened";
 /// The file with the [`Dump`]. A gateway that finds it beside its store takes it in, and removes it.
 pub const DUMP_FILE: &str = "restore.json";
 /// Only in the backup of a gateway on a host.

@@ -156,9 +156,9 @@ codes! {
     /// Another node's key would be left with too few guardians. Later gateways say `over_budget`.
     KeysAtRisk = "keys_at_risk", 409, Failed,
         "bring the missing nodes back and try again";
-    /// The node has the only copy of pinned content.
+    /// The node has the only copy of a pin, of a service's data, or of some writes.
     LastCopy = "last_copy", 409, Failed,
-        "try again when another node has a copy; --force loses the content";
+        "take the step that the message names; --force accepts the loss";
     /// The node is not in a phase in which it can do this.
     NodeNotRunning = "node_not_running", 409, Failed,
         "`orama node status NODE` shows its phase; try again when it is running";

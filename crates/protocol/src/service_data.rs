@@ -1,8 +1,45 @@
-//! The owner's statement about the data of one service on one node.
+//! What a node reports of a service's own data, and the owner's statement about that data.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::statement::Body;
+
+/// What one node knows of a service that does not replicate its data.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct OwnData {
+    /// The service is placed on this node, or has left files in its data folder.
+    pub has_copy: bool,
+    /// The id of the node that takes the service's connections; null if they are closed.
+    pub served_by: Option<String>,
+}
+
+impl OwnData {
+    pub fn new(has_copy: bool, served_by: Option<String>) -> Self {
+        Self { has_copy, served_by }
+    }
+}
+
+/// A node whose failure closes the connections to a service, since no other has its data.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct DataNode {
+    pub service: String,
+    pub node_id: String,
+}
+
+impl DataNode {
+    pub fn new(service: String, node_id: String) -> Self {
+        Self { service, node_id }
+    }
+
+    /// Contains text from a node, which the caller must escape.
+    pub fn line(&self) -> String {
+        format!("{} is down whenever {} is: its data is not replicated", self.service, self.node_id)
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -1,10 +1,13 @@
 //! Network and profile trials, as a node shows them to its gateway and to other nodes.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::Status;
 use crate::profiles::ProfileInUse;
+use crate::service_data::OwnData;
 
 /// What a node tries, and may have to revert.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
@@ -65,11 +68,14 @@ pub struct StatusWithTrials {
     /// report none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub minimum_age_hours: Option<u16>,
+    /// The services that do not replicate their data, by name. Older agents and locked nodes omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_data: Option<BTreeMap<String, OwnData>>,
 }
 
 impl StatusWithTrials {
     pub fn new(status: Status, trials: Vec<Trial>) -> Self {
-        Self { status, trials, source_date: None, minimum_age_hours: None }
+        Self { status, trials, source_date: None, minimum_age_hours: None, own_data: None }
     }
 }
 

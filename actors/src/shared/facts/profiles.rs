@@ -89,6 +89,11 @@ impl Facts {
         is_allowed && profiles.placement.runs_on(node_id, service)
     }
 
+    /// Returns the one node that takes the connections to a service with unshared data.
+    pub(crate) fn serving_node(&self, service: &str) -> Option<String> {
+        self.0.profiles.borrow().serving.get(service)?.clone()
+    }
+
     /// Returns the id and address of this node and the others: the control plane before the workers, then by
     /// address. Every node has the same order.
     pub fn nodes_in_order(&self) -> Vec<(String, Ipv4Addr)> {
