@@ -10,8 +10,12 @@ use std::sync::Arc;
 use actix::{
     Actor, ActorFutureExt, AsyncContext, Context, Handler, Message, ResponseActFuture, WrapFuture, fut,
 };
+use futures_util::stream::unfold;
+use orama_config::settings::Document;
 use orama_protocol::agent::{LOG_LINES_MAX, ServiceState, ServiceStatus};
+use orama_protocol::statement::Body as _;
 
+use crate::facts::placement::Placement;
 use crate::facts::{Facts, GATEWAY, REGISTRY};
 use crate::lifecycle::BootEvent;
 use crate::lifecycle::machine::{Event, Phase};
@@ -83,6 +87,10 @@ struct Starting {
 #[derive(Clone, Copy, Debug, Message)]
 #[rtype(result = "()")]
 pub struct StartAll;
+
+#[derive(Message)]
+#[rtype(result = "()")]
+struct PlacementChanged;
 
 /// Starts [`EARLY_SERVICE`], if the image has it and it is not running yet.
 #[derive(Clone, Copy, Debug, Message)]
@@ -196,6 +204,22 @@ impl Roster {
         let node = |plan: &Arc<ServicePlan>| Node { name: plan.name.clone(), after: plan.after.clone() };
         self.plans.iter().map(node).collect()
     }
+
+    /// Returns whether a new node knows too little to start the service. Its first peer list tells it whether to
+    /// join a Raft group. The gateway sends that list after the settings, which may place the service elsewhere.
+    fn waits(&self, name: &str, facts: &Facts) -> bool {
+        let node = facts.node();
+        let awaits_list = !node.listed && node.identity.is_some_and(|identity| identity.first == Some(false));
+        let joins = self.plans.iter().any(|plan| plan.joins && plan.name == name);
+        let may_be_elsewhere =
+            !Placement::ON_EVERY_NODE.contains(&name) && !facts.assignment_of(name).is_pinned;
+        let is_placement_old = || {
+            let settings = facts.statements().statement(Document::KIND);
+            // Settings that cannot be read are never applied.
+            settings.is_some_and(|it| it.sequence > facts.placement_revision() && Document::of(&it).is_ok())
+        };
+        (awaits_list && (joins || may_be_elsewhere)) || (may_be_elsewhere && is_placement_old())
+    }
 }
 
 impl ServicesActor {
@@ -224,14 +248,6 @@ impl ServicesActor {
                 )
             })
             .collect();
-        // A new node learns from its first membership list whether to join a Raft group or bootstrap one, so
-        // the services that join one wait for that list.
-        let node = self.to.facts.node();
-        let awaits_peer_list =
-            !node.listed && node.identity.is_some_and(|identity| identity.first == Some(false));
-        let waits = |name: &String| {
-            awaits_peer_list && self.roster.plans.iter().any(|plan| plan.joins && plan.name == *name)
-        };
         let is_spawned = |name: &str| {
             services
                 .get(name)
@@ -244,7 +260,7 @@ impl ServicesActor {
             gateway.for_each(|gateway| gateway.after.retain(|name| name != REGISTRY));
         }
         for name in order::may_start(&order, requested, &settled) {
-            if waits(&name) {
+            if self.roster.waits(&name, &self.to.facts) {
                 continue;
             }
             let Some(link) = self.links.get(&name).cloned() else { continue };
@@ -332,6 +348,9 @@ impl Actor for ServicesActor {
         let mut facts = self.to.facts.watch();
         let listed = async move { facts.wait_for(|node| node.listed).await.is_ok() };
         context.spawn(listed.into_actor(self).map(|_, actor, context| actor.advance(context)));
+        context.add_message_stream(unfold(self.to.facts.watch_profiles(), async |mut profiles| {
+            profiles.changed().await.ok().map(|()| (PlacementChanged, profiles))
+        }));
         // If a panic restarted this actor halfway through a start, it resumes that. Once the start is over,
         // a service that is down may have been stopped on purpose, and is left alone.
         let node = self.to.facts.node();
@@ -379,6 +398,14 @@ impl Handler<ServiceChanged> for ServicesActor {
     type Result = ();
 
     fn handle(&mut self, _: ServiceChanged, context: &mut Self::Context) {
+        self.advance(context);
+    }
+}
+
+impl Handler<PlacementChanged> for ServicesActor {
+    type Result = ();
+
+    fn handle(&mut self, _: PlacementChanged, context: &mut Self::Context) {
         self.advance(context);
     }
 }

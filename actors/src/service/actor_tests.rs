@@ -269,6 +269,48 @@ async fn a_service_that_is_one_on_all_nodes_waits_until_the_others_are_known() {
 }
 
 #[actix::test]
+async fn a_new_node_starts_no_service_that_its_settings_place_elsewhere() {
+    use orama_config::settings::Document;
+    use orama_config::statement::Authority;
+
+    use crate::facts::placement::Placement;
+    use crate::facts::publisher::Publisher;
+
+    let sleep: &[&str] = &["/bin/sleep", "60"];
+    let names = ["a-job", "a-server", "joins", "pinned"];
+    let plans = names.map(|name| ServicePlan { joins: name == "joins", ..plan(name, &[]) });
+    let house = house_in(BootPhase::Running, false, plans.into(), &names.map(|name| (name, sleep)));
+    let (facts, volume) = (&house.registry.facts, tempfile::tempdir().unwrap());
+    orama_volume::vault::Vault::at(volume.path()).create().unwrap();
+    facts.statements().attach(volume.path(), Authority::Gateway);
+    facts.set_volume_ready(true);
+    facts.set_identity(Identity { first: Some(false), ..facts.node().identity.unwrap() });
+    let place = |revision, runs_job| {
+        let placed = [("a-job", runs_job), ("a-server", true)];
+        let control_plane = placed.map(|(name, runs)| (name.into(), (runs, Default::default()))).into();
+        facts.publish_placement(
+            Publisher::for_test(),
+            Placement { revision, control_plane, ..Placement::default() },
+        );
+    };
+    let has_started = |name| facts.services().get(name).is_some_and(|it| it.state != ServiceState::Waiting);
+    place(0, true);
+    house.start().await;
+    house.running("pinned").await;
+    assert!(!has_started("a-job"), "it started before the settings came");
+
+    facts.statements().accept(Document::default().draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
+    facts.set_listed();
+    house.running("joins").await;
+    assert!(!has_started("a-job"), "it started before the settings were applied");
+
+    place(1, false);
+    house.running("a-server").await;
+    assert!(!has_started("a-job"));
+    house.stop_all().await;
+}
+
+#[actix::test]
 async fn services_start_in_order_and_stop_with_their_processes() {
     let port = orama_testing::net::reserved_port();
     let mut first = plan("rqlite", &[]);
