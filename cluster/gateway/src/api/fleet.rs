@@ -17,5 +17,6 @@ pub async fn report(
     reply.report = node_key::limit_report(&request, reply.report).await?;
     // A key that is limited to some nodes learns nothing of the others' releases.
     reply.release_ages.retain(|age| reply.report.nodes.iter().any(|node| node.version == age.version));
+    reply.data_nodes.retain(|data| reply.report.nodes.iter().any(|node| node.node_id == data.node_id));
     Ok(HttpResponse::Ok().json(reply))
 }

@@ -62,11 +62,9 @@ pub async fn order(
     let begun = membership.leaving(&node).await?.is_some();
     if !asked.force
         && !begun
-        && let Some(why) = membership.last_copy(&agents, &node).await?
+        && let Some(loss) = membership.last_copy(&agents, &node).await?
     {
-        let next =
-            "wait until another node has a copy, pin it on more nodes, or force it and lose the content";
-        return Err(ApiError::coded(ErrorCode::LastCopy, format!("{} {why}; {next}", node.node_id)));
+        return Err(ApiError::coded(ErrorCode::LastCopy, format!("{} {loss}", node.node_id)));
     }
     // Nobody was ever told to keep a share with a node that is no guardian; a host may have been one before.
     let wait = !asked.force && (node.guardian || node.role == Role::Peer);

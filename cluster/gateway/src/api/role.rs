@@ -4,11 +4,14 @@ use std::collections::BTreeMap;
 
 use actix_web::{HttpResponse, web};
 use futures_util::future::join_all;
+use orama_config::settings::Settings;
+use orama_keyshare::printable;
 use orama_protocol::agent::ServiceStatus;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::role_change::{RoleChange, RoleList, RoleOfNode};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::statement::STATEMENT_LIMIT_BYTES;
+use orama_protocol::trials::StatusWithTrials;
 
 use super::{ApiError, lookup, request};
 use crate::clients::agents::Agents;
@@ -16,7 +19,7 @@ use crate::clients::status;
 use crate::config::{Config, ControlPlane};
 use crate::controllers::budget::{Budget, Disruption, GUARDIAN, LOOK_LIMIT, is_raft};
 use crate::controllers::enrollment::obstacle;
-use crate::controllers::membership::Membership;
+use crate::controllers::membership::{Membership, own_data};
 use crate::controllers::statements::Statements;
 use crate::registry::{Blocking as _, Node, Registry, Role};
 
@@ -126,7 +129,8 @@ async fn stopping(
     force: bool,
 ) -> Result<Vec<String>, ApiError> {
     let node_id = &node.node_id;
-    let own = status::agent(agents, node, LOOK_LIMIT).await.ok().filter(|status| !status.is_locked());
+    let own =
+        status::agent_with_trials(agents, node, LOOK_LIMIT).await.ok().filter(|it| !it.status.is_locked());
     if own.is_none() && !force {
         return Err(conflict(format!(
             "{node_id} is locked or unreachable, so it cannot leave its Raft groups; bring it back, remove it, or force it"
@@ -134,13 +138,16 @@ async fn stopping(
     }
     let read = |registry: &Registry| Ok((registry.nodes()?, registry.workers()?, registry.settings()?));
     let (mut others, workers, settings) = registry.store(read).await?;
+    if let Some(why) = own.as_ref().filter(|_| !force).and_then(|own| stranded(own, node_id, &settings)) {
+        return Err(ApiError::coded(ErrorCode::LastCopy, why));
+    }
     others.retain(|it| it.role == Role::Agent && it.node_id != *node_id && !workers.contains(&it.node_id));
     let others = join_all(others.iter().map(|other| status::agent(agents, other, LOOK_LIMIT))).await;
     let others = Vec::from_iter(others.into_iter().flatten().map(|status| status.services));
     // One that is silent is taken to run what the others do.
     let is_silent = own.is_none();
     let mut services =
-        own.map_or_else(|| others.iter().flat_map(Services::clone).collect(), |it| it.services);
+        own.map_or_else(|| others.iter().flat_map(Services::clone).collect(), |it| it.status.services);
     services.retain(|name, _| name != GUARDIAN && !settings.assigns(node_id, name));
     if let Some(name) = unserved(&services, &others) {
         return Err(conflict(format!(
@@ -153,12 +160,21 @@ async fn stopping(
     let has_pins = services.values().any(|it| it.backup.as_ref().is_some_and(|it| it.content_port.is_some()));
     if has_pins
         && !force
-        && let Some(why) = membership.last_copy(agents, node).await?
+        && let Some(why) = membership.last_pin(agents, node).await?
     {
         let message = format!("{node_id} {why}; wait until another node has a copy, or force it");
         return Err(ApiError::coded(ErrorCode::LastCopy, message));
     }
     Ok(services.into_keys().collect())
+}
+
+/// Names a service whose clients use this node's copy, and that the node would not run as a worker.
+fn stranded(own: &StatusWithTrials, node_id: &str, settings: &Settings) -> Option<String> {
+    let name = printable(own_data::served_by(own, node_id).find(|name| !settings.assigns(node_id, name))?);
+    Some(format!(
+        "{node_id} has the data of {name}, which it would not run as a worker; \
+         run `orama service enable {name} --node {node_id}` first"
+    ))
 }
 
 /// A replicated service that would stop, and that none of the others serves. They would begin it again, empty.
@@ -187,6 +203,19 @@ mod tests {
         let [joining, serving] = [false, true].map(|is| services(&[("registry", true), ("rqlite", is)]));
         assert_eq!(unserved(&own, std::slice::from_ref(&joining)).unwrap(), "rqlite");
         assert_eq!(unserved(&own, &[joining, serving]), None);
+    }
+
+    #[test]
+    fn a_node_that_serves_its_own_data_is_demoted_only_if_it_goes_on_running_the_service() {
+        let status = serde_json::json!({ "node_id": "n", "version": "", "phase": "running", "reason": "",
+            "healthy": true, "uptime_seconds": 1, "slot": "a", "alarms": [], "services": {}, "update": "",
+            "agent": { "version": "", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} },
+            "own_data": { "db": { "has_copy": true, "served_by": "node-10.0.0.2" } } });
+        let own: StatusWithTrials = serde_json::from_value(status).unwrap();
+        let why = |node_id, settings| stranded(&own, node_id, &Settings::parse(settings).unwrap());
+        assert!(why("node-10.0.0.2", "").unwrap().contains("`orama service enable db --node node-10.0.0.2`"));
+        assert_eq!(why("node-10.0.0.2", "node.'node-10.0.0.2'.services.db.run = true"), None);
+        assert_eq!(why("node-10.0.0.3", ""), None);
     }
 
     #[test]

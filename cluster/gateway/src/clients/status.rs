@@ -10,6 +10,7 @@ use orama_protocol::alarms::NamedAlarm;
 use orama_protocol::gateway::ProfileReport;
 use orama_protocol::keys::{AGENT_SHARE_CHECK_PATH, ShareCheck};
 use orama_protocol::peers::CustodyStatus;
+use orama_protocol::service_data::{DataNode, OwnData};
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
 use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::{Release, UpdateStatus};
@@ -42,6 +43,14 @@ pub(crate) async fn agent_with_trials(
     limit: Duration,
 ) -> Result<StatusWithTrials, String> {
     read(agents, node, "?peers=none", limit).await
+}
+
+/// Bounds the number and the names of the services, since the node may be compromised.
+pub(crate) fn data_nodes(own_data: BTreeMap<String, OwnData>) -> Vec<DataNode> {
+    const SERVICES_MAX: usize = 64;
+    let services =
+        own_data.into_iter().filter(|(name, _)| orama_backup::is_part_name(name)).take(SERVICES_MAX);
+    services.filter_map(|(name, data)| Some(DataNode::new(name, data.served_by?))).collect()
 }
 
 /// With all WireGuard peers.

@@ -5,7 +5,7 @@ mod health;
 mod read;
 mod sites;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use orama_protocol::age::ReportWithAges;
 use orama_protocol::agent::HealthReport;
 use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
 use orama_protocol::peers::CustodyStatus;
+use orama_protocol::service_data::DataNode;
 use orama_protocol::states::{NodePhase, NodeRole};
 use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::UpdateState;
@@ -237,7 +238,10 @@ impl Fleet {
             standby.mark(&mut report);
         }
         let dates = answers.iter().filter_map(|(it, _)| Some((it.report.version.as_str(), it.source_date?)));
-        Ok(ReportWithAges::new(report, dates, u64::try_from(now()).unwrap_or(0)))
+        let mut reply = ReportWithAges::new(report, dates, u64::try_from(now()).unwrap_or(0));
+        let data_nodes = BTreeSet::from_iter(answers.iter().flat_map(|(answer, _)| &answer.data_nodes));
+        reply.data_nodes = data_nodes.into_iter().filter(|it| known.contains(&it.node_id)).cloned().collect();
+        Ok(reply)
     }
 
     /// Does not ask the nodes, as a stolen one would delay the alarm: of each, it has only the name.
@@ -276,7 +280,7 @@ impl Fleet {
                 }
                 Answer { report, ..Answer::default() }
             }
-            Ok(StatusWithTrials { status, source_date, .. }) => {
+            Ok(StatusWithTrials { status, source_date, own_data, .. }) => {
                 let past = is_past_enrollment(&status);
                 let gives_shares = status::own_guardian(&status) != Some(false);
                 let groups = sites::groups(&status);
@@ -297,7 +301,9 @@ impl Fleet {
                     report.detail = status.reason;
                 }
                 let confirms = enrolling && past;
-                Answer { report, gives_shares, custody: status.custody, groups, confirms, source_date }
+                let (custody, data_nodes) =
+                    (status.custody, status::data_nodes(own_data.unwrap_or_default()));
+                Answer { report, gives_shares, custody, groups, confirms, source_date, data_nodes }
             }
         }
     }
@@ -313,6 +319,7 @@ struct Answer {
     /// The node was still enrolling, and its agent says that it is past that.
     confirms: bool,
     source_date: Option<u64>,
+    data_nodes: Vec<DataNode>,
 }
 
 /// A host has no agent, so the only check is whether its guardian accepts connections.

@@ -9,6 +9,7 @@ pub mod dismissal;
 mod interface;
 pub mod leave;
 mod list;
+pub mod own_data;
 mod restored;
 pub mod revoke;
 pub mod room;
@@ -88,8 +89,10 @@ pub struct Membership {
     visits: Visits,
     /// Held while a member is removed.
     finishing: tokio::sync::Mutex<()>,
-    /// By WireGuard key: why a leaving node stayed for the sake of a pin, at its last check.
+    /// By WireGuard key: why a leaving node stayed for the sake of its data, at its last check.
     held_back: tokio::sync::Mutex<BTreeMap<String, String>>,
+    /// By WireGuard key: the data that a node said it alone had, when it was last asked to leave.
+    reported_losses: tokio::sync::Mutex<BTreeMap<String, own_data::Loss>>,
     unknown: tokio::sync::Mutex<UnknownPeers>,
     alarms: Arc<NamedAlarms>,
     reads: ReadSet,
@@ -117,6 +120,7 @@ impl Membership {
             visits: Visits::default(),
             finishing: tokio::sync::Mutex::default(),
             held_back: tokio::sync::Mutex::default(),
+            reported_losses: tokio::sync::Mutex::default(),
             unknown: tokio::sync::Mutex::default(),
             alarms: Arc::default(),
             reads: ReadSet::default(),
@@ -186,7 +190,7 @@ impl Membership {
             let visits = cluster.agents().filter(|node| due.contains(&node.node_id)).map(|node| {
                 let list = cluster.list_for(&node.node_id, &everybody);
                 let repeat = repeated.contains(&&node.node_id);
-                async move { (node, visit(agents, node, list, whereabouts, repeat).await) }
+                async move { (node, visit(&self.registry, agents, node, list, whereabouts, repeat).await) }
             });
             let mut visits = stream::iter(visits).buffer_unordered(AT_ONCE);
             while let Some((node, (outcome, answer))) = visits.next().await {

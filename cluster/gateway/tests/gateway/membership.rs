@@ -12,6 +12,7 @@ use orama_protocol::peers::Dismissal;
 use orama_wallet::SecretKey;
 use serde_json::json;
 
+mod own_data;
 mod revoking;
 
 /// A gateway that finds these nodes in its store when it starts, each with an agent; none of them a guardian.

@@ -11,6 +11,7 @@ use orama_protocol::delta::{Delta, digest};
 use orama_protocol::peers::{
     CustodyHolder, CustodyStatus, Endpoints, EndpointsTaken, PeerEndpoint, PeerList, PeersAccepted,
 };
+use orama_protocol::statement::{AGENT_STATEMENT_PATH, OwnerStatement};
 use serde_json::{Value, json};
 
 use super::node::AGENT_TOKEN;
@@ -23,6 +24,8 @@ struct State {
     deltas: usize,
     statuses: usize,
     commands: Vec<Value>,
+    /// The kinds of the statements that came before its first list.
+    first_statements: Vec<String>,
     custody: Option<CustodyStatus>,
     /// Splits its key anew over the guardians of a list, as soon as it takes one.
     moves_shares: bool,
@@ -154,6 +157,10 @@ impl Member {
         self.lists().pop()
     }
 
+    pub fn first_statements(&self) -> Vec<String> {
+        self.state.lock().unwrap().first_statements.clone()
+    }
+
     pub fn statuses(&self) -> usize {
         self.state.lock().unwrap().statuses
     }
@@ -229,6 +236,10 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
                 return HttpResponse::BadRequest().json(json!({ "error": "unknown action `leave`" }));
             }
             HttpResponse::Ok().json(json!({ "status": "done" }))
+        }
+        ("POST", AGENT_STATEMENT_PATH) if state.lists.is_empty() => {
+            state.first_statements.push(serde_json::from_slice::<OwnerStatement>(body).unwrap().kind);
+            HttpResponse::Ok().json(json!({}))
         }
         ("POST", "/v1/agent/update") if state.refuses_updates => {
             HttpResponse::Conflict().json(json!({ "error": "the node is about to reboot" }))

@@ -92,6 +92,7 @@ pub fn summary(operator: &Operator, reply: &ReportWithAges) -> Markup {
     html! {
         h1.good[is_calm].bad[!is_calm] { (with_code(&verdict(report))) }
         @if let Some(sites) = orama_protocol::sites::verdict(&report.sites) { p.faint { (sites) } }
+        @for data in &reply.data_nodes { p.faint { (data.line()) } }
         @for age in &reply.release_ages { p.card[age.old].faint[!age.old] { (age.line()) } }
         section aria-label="Needs attention" {
             @for each in &report.alarms { (alarm(operator, each)) }

@@ -1,5 +1,5 @@
-//! Whether a node that leaves would take the last copy of a cluster pin with it. It asks kubo on each node, since an
-//! allocation is no proof of a copy. Making new copies is left to ipfs-cluster.
+//! Whether a node that leaves would take the last copy of any data with it. For cluster pins it asks kubo on each node,
+//! since an allocation is no proof of a copy. Making new copies is left to ipfs-cluster.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_backup::pins::{FORMAT, Pin};
+use orama_protocol::trials::StatusWithTrials;
 
 use super::Membership;
+use super::own_data::{self, Loss};
 use crate::clients::agents::Agents;
 use crate::clients::backup::ipfs::Peer;
 use crate::clients::backup::{Endpoint, first_of};
@@ -24,13 +26,59 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Of one listing. Each takes about 20 bytes of memory.
 const PINS_MAX: usize = 2_000_000;
 
+/// The enrolled nodes, and the status of each that answered.
+struct Survey {
+    nodes: Vec<Node>,
+    statuses: Vec<Option<StatusWithTrials>>,
+    leaving: BTreeMap<String, Leaving>,
+}
+
 impl Membership {
-    /// Why the node must stay for now. Nothing holds back a forced leave, or the last node.
-    pub async fn last_copy(
+    /// What would be lost with the node, which must therefore stay for now. Nothing holds back a forced leave, or the
+    /// last node.
+    pub async fn last_copy(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Loss>, SqlError> {
+        let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
+        if let Some(loss) = self.own_data_of(node, &survey).await {
+            return Ok(Some(loss));
+        }
+        let next =
+            "wait until another node has a copy, pin it on more nodes, or force it and lose the content";
+        Ok(self.stranded_pin(node, survey).await?.map(|what| Loss { what, next: next.into() }))
+    }
+
+    /// A node that has begun to leave goes silent when it erases itself, so then its last answer counts.
+    async fn own_data_of(&self, node: &Node, survey: &Survey) -> Option<Loss> {
+        let mut answers = survey.nodes.iter().zip(&survey.statuses);
+        let own = answers.find(|(other, _)| other.node_id == node.node_id).and_then(|(_, own)| own.as_ref());
+        let mut reported = self.reported_losses.lock().await;
+        match own.filter(|own| !own.status.is_locked()) {
+            Some(own) => {
+                reported.remove(&node.public_key);
+                reported.extend(own_data::lost_with(own).map(|loss| (node.public_key.clone(), loss)));
+            }
+            None => {
+                let others = Vec::from_iter(survey.statuses.iter().flatten());
+                let serves = others.iter().any(|it| own_data::served_by(it, &node.node_id).next().is_some());
+                if serves || !survey.leaving.contains_key(&node.node_id) {
+                    let known = reported.get(&node.public_key).cloned();
+                    return own_data::in_doubt(&node.node_id, &others).or(known);
+                }
+            }
+        }
+        reported.get(&node.public_key).cloned()
+    }
+
+    /// As [`Self::last_copy`], for a node that keeps its disk but stops storing pins.
+    pub async fn last_pin(
         self: &Arc<Self>,
         agents: &Agents,
         node: &Node,
     ) -> Result<Option<String>, SqlError> {
+        let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
+        self.stranded_pin(node, survey).await
+    }
+
+    async fn survey(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Survey>, SqlError> {
         let (mut nodes, leaving) =
             self.store(|this| Ok((this.registry.nodes()?, this.registry.leaving()?))).await?;
         nodes.retain(|other| other.role == Role::Agent && other.confirmed_at.is_some());
@@ -38,13 +86,18 @@ impl Membership {
         if is_forced || nodes.len() < 2 || nodes.iter().all(|other| other.node_id != node.node_id) {
             return Ok(None);
         }
-        let statuses = join_all(nodes.iter().map(|other| status::agent(agents, other, PATIENCE))).await;
+        let statuses = join_all(nodes.iter().map(|it| status::agent_with_trials(agents, it, PATIENCE))).await;
+        Ok(Some(Survey { nodes, statuses: statuses.into_iter().map(Result::ok).collect(), leaving }))
+    }
+
+    async fn stranded_pin(self: &Arc<Self>, node: &Node, survey: Survey) -> Result<Option<String>, SqlError> {
+        let Survey { nodes, statuses, leaving } = survey;
         let (settings, workers) = self
             .store(|this| Ok((default_if_damaged(this.registry.settings())?, this.registry.workers()?)))
             .await?;
         let runs = |node: &Node, name: &str| may_run(&settings, &workers, &node.node_id, name);
         let declared = nodes.iter().zip(&statuses).find_map(|(other, status)| {
-            let mut services = status.as_ref().ok()?.services.iter().filter(|(name, _)| runs(other, name));
+            let mut services = status.as_ref()?.status.services.iter().filter(|(name, _)| runs(other, name));
             services.find_map(|(name, service)| {
                 let backup = service.backup.as_ref().filter(|it| it.format == FORMAT)?;
                 Some((name, backup.port, backup.content_port?))
@@ -56,7 +109,7 @@ impl Membership {
 
         let (mut own, mut others) = (None, Vec::new());
         for (other, _) in
-            nodes.iter().zip(&statuses).filter(|(other, status)| status.is_ok() && runs(other, name))
+            nodes.iter().zip(&statuses).filter(|(other, status)| status.is_some() && runs(other, name))
         {
             let at = |port| {
                 Endpoint::new(self.overlay.address, SocketAddrV4::new(other.wg_ip, port))

@@ -184,7 +184,8 @@ impl Membership {
     /// Lets the node erase itself, and removes peer and row; nothing when somebody else did so already.
     pub async fn finish_leave(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<(), FinishError> {
         // Again, as the reshare takes time. Outside the lock, so that it never delays a forced leave.
-        if let Some(why) = self.last_copy(agents, node).await? {
+        if let Some(loss) = self.last_copy(agents, node).await? {
+            let why = loss.to_string();
             self.held_back.lock().await.insert(node.public_key.clone(), why.clone());
             return Err(FinishError::LastCopy(why));
         }

@@ -1,11 +1,14 @@
 //! One visit to a node: read its status, correct its peers' endpoints, and send the peer list if it is out of date.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
+use orama_config::settings::Document;
 use orama_protocol::agent::Status;
 use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList, REVISION_SKEW_SECONDS};
+use orama_protocol::statement::{AGENT_STATEMENT_PATH, Body as _};
 use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 
@@ -13,9 +16,12 @@ use super::book::Outcome;
 use super::list;
 use super::whereabouts::Whereabouts;
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
+use crate::clients::sql::default_if_damaged;
 use crate::clients::status;
 use crate::clock::now;
+use crate::controllers::statements::call;
 use crate::node::Node;
+use crate::registry::{Blocking as _, Registry};
 
 /// How long one request of a visit may take.
 pub const VISIT_LIMIT: Duration = Duration::from_secs(5);
@@ -25,6 +31,7 @@ const OUTBID_BY: u64 = 3600;
 
 /// A node that reports the list's revision is sent it only if it is due to be repeated.
 pub async fn visit(
+    registry: &Arc<Registry>,
     agents: &Agents,
     node: &Node,
     list: Result<PeerList, list::TooMany>,
@@ -46,6 +53,11 @@ pub async fn visit(
         _ if is_locked(status) => Outcome::Locked,
         Ok(list) if list.revision == status.peers_revision && !repeat => Outcome::Settled,
         Ok(list) => {
+            if status.peers_revision == 0
+                && let Err(why) = send_settings(registry, agents, node).await
+            {
+                return (Outcome::Failed(format!("cannot send the settings: {why}")), Some(answer));
+            }
             let is_forged =
                 status.peers_revision > list.revision.max(now().unsigned_abs() + REVISION_SKEW_SECONDS);
             match send(agents, node, &list).await {
@@ -58,6 +70,31 @@ pub async fn visit(
         Err(error) => Outcome::Failed(error.to_string()),
     };
     (outcome, Some(answer))
+}
+
+/// A new control-plane node starts its services with its first list, so it must know by then which of them run
+/// elsewhere. A worker starts none without the settings. A refusal does not hold back the list, since the node
+/// would then never join.
+async fn send_settings(registry: &Arc<Registry>, agents: &Agents, node: &Node) -> Result<(), String> {
+    let read = |registry: &Registry| {
+        let Some(settings) = registry.statement(Document::KIND)? else { return Ok(None) };
+        Ok(Some((registry.statement(orama_wallet::owner::KIND)?, settings, registry.workers()?)))
+    };
+    let stored = registry.store(move |registry| default_if_damaged(read(registry))).await;
+    let stored = stored.map_err(|error| error.to_string())?;
+    let Some((successions, settings, _)) = stored.filter(|(.., workers)| !workers.contains(&node.node_id))
+    else {
+        return Ok(());
+    };
+    // The successions say whose signature the settings need.
+    for statement in successions.into_iter().chain([settings]) {
+        match call::post(agents, node, AGENT_STATEMENT_PATH, &statement).await {
+            Err(why) if why.is_absent() => return Err(why.to_string()),
+            Err(why) => tracing::debug!(node_id = node.node_id, %why, "a new node refused a statement"),
+            Ok(()) => {}
+        }
+    }
+    Ok(())
 }
 
 /// Best effort: an older agent does not know the route, and the next visit looks again.

@@ -1,0 +1,63 @@
+//! Decides from the nodes' statuses whether one of them has data that no other has: that of a service that does not
+//! replicate, or a forked replica. Pure. A status is only a hint, so it can delay a command but never a forced one.
+
+use orama_keyshare::printable;
+use orama_protocol::backup::FILES_FORMAT;
+use orama_protocol::trials::StatusWithTrials;
+
+use crate::clients::status;
+
+/// It prints as the rest of a sentence that begins with the node.
+#[derive(Clone, Debug)]
+pub struct Loss {
+    pub what: String,
+    pub next: String,
+}
+
+impl std::fmt::Display for Loss {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}; {}", self.what, self.next)
+    }
+}
+
+/// What may be lost with a node that is locked or unreachable, according to the `others`.
+pub(super) fn in_doubt(node_id: &str, others: &[&StatusWithTrials]) -> Option<Loss> {
+    let served = others.iter().find_map(|other| served_by(other, node_id).next());
+    let any = || others.iter().find_map(|other| other.own_data.as_ref()?.keys().next());
+    let what = match served {
+        Some(name) => format!("has the data of {}", printable(name)),
+        None => format!("may have data of {}", printable(any()?)),
+    };
+    Some(Loss {
+        what: format!("{what}, and is locked or unreachable"),
+        next: "bring it back, or force it and lose what no backup has".into(),
+    })
+}
+
+/// What erasing the node with this status would destroy.
+pub(super) fn lost_with(own: &StatusWithTrials) -> Option<Loss> {
+    if let Some(name) = status::alarms(&own.status).iter().find_map(|it| it.name.strip_prefix("fork-")) {
+        return Some(Loss {
+            what: format!("has writes to {} that the other nodes lack", printable(name)),
+            next: "end the fork as in docs/runbooks/restored-disk.md, or force it and lose them".into(),
+        });
+    }
+    let name = match &own.own_data {
+        Some(services) => services.iter().find(|(_, data)| data.has_copy)?.0,
+        // An older agent reports only the services that it runs.
+        None => own.status.services.iter().find_map(|(name, service)| {
+            let is_files = service.backup.as_ref()?.format == FILES_FORMAT;
+            (is_files && service.voters.is_empty()).then_some(name)
+        })?,
+    };
+    Some(Loss {
+        what: format!("has data of {} that no other node has", printable(name)),
+        next: "move it or give it up as in docs/operate/own-data.md, or force it and lose the data".into(),
+    })
+}
+
+/// The services whose connections go to this node's copy, according to `status`.
+pub fn served_by<'a>(status: &'a StatusWithTrials, node_id: &'a str) -> impl Iterator<Item = &'a String> {
+    let services = status.own_data.iter().flatten();
+    services.filter(move |(_, data)| data.served_by.as_deref() == Some(node_id)).map(|(name, _)| name)
+}

@@ -1,0 +1,107 @@
+//! A service that does not replicate its data, while nodes join and leave.
+
+use orama_config::settings::Document;
+use serde_json::{Value, json};
+
+use super::{cluster, id, told};
+use crate::harness::{Gateway, eventually};
+
+async fn leave(gateway: &Gateway, last: u8, force: bool) -> (u16, Value) {
+    let order = json!({ "node_id": id(gateway, last), "force": force });
+    let (status, body) = gateway.post("/v1/node/leave", order).await;
+    (status.as_u16(), body)
+}
+
+async fn assert_refused(gateway: &Gateway, last: u8, why: &str) {
+    let (status, body) = leave(gateway, last, false).await;
+    assert_eq!((status, &body["code"]), (409, &json!("last_copy")), "{why}: {body}");
+    assert!(body.to_string().contains(why), "{why}: {body}");
+}
+
+#[actix_web::test]
+async fn a_node_with_data_that_no_other_has_is_not_erased() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    gateway.run().await;
+    let service = json!({ "state": "running", "healthy": true, "restarts": 0, "reason": "", "seccomp": "",
+        "backup": { "format": "files", "port": 0 } });
+    for (reported, why) in [
+        (json!({ "own_data": { "db": { "has_copy": true } } }), "has data of db that no other node has"),
+        (json!({ "services": { "older": service } }), "has data of older that no other node has"),
+        (json!({ "named_alarms": [{ "name": "fork-rqlite", "text": "forked" }] }), "has writes to rqlite"),
+    ] {
+        members[0].reports(reported);
+        assert_refused(&gateway, 5, why).await;
+    }
+    assert!(members[0].commands().is_empty());
+    // The node does not list `replicated` as data of its own.
+    members[0].reports(
+        json!({ "own_data": { "db": { "has_copy": false } }, "services": { "replicated": service } }),
+    );
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+    assert_eq!(members[0].commands()[0]["action"], "leave");
+}
+
+#[actix_web::test]
+async fn a_locked_or_dead_node_that_served_a_database_leaves_only_by_force() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    members[1].reports(json!({ "own_data": { "db": { "served_by": id(&gateway, 5) } } }));
+    gateway.run().await;
+    members[0].is_locked(None);
+    assert_refused(&gateway, 5, "has the data of db, and is locked or unreachable").await;
+    members[0].stop().await;
+    assert_refused(&gateway, 5, "has the data of db, and is locked or unreachable").await;
+    members[1].reports(json!({ "own_data": { "db": {} } }));
+    assert_refused(&gateway, 5, "may have data of db, and is locked or unreachable").await;
+    assert_eq!(leave(&gateway, 5, true).await.0, 200);
+}
+
+#[actix_web::test]
+async fn a_leave_that_has_begun_waits_while_the_node_has_data() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    let node_id = id(&gateway, 5);
+    gateway.registry().begin_leaving(&node_id, orama_gateway::registry::Leave::Orderly, 1).unwrap();
+    members[0].reports(json!({ "own_data": { "db": { "has_copy": true } } }));
+    gateway.run().await;
+    let path = format!("/v1/node/leave?node_id={node_id}");
+    let is_held = async || gateway.get(&path).await.1.to_string().contains("has data of db").then_some(());
+    eventually("the reason", is_held).await;
+    assert!(members[0].commands().is_empty());
+    members[0].reports(json!({ "own_data": {} }));
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+}
+
+#[actix_web::test]
+async fn a_leave_that_waits_for_data_does_not_end_when_the_node_reboots() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    let node_id = id(&gateway, 5);
+    gateway.registry().begin_leaving(&node_id, orama_gateway::registry::Leave::Orderly, 1).unwrap();
+    members[0].reports(json!({ "own_data": { "db": { "has_copy": true } } }));
+    gateway.run().await;
+    assert_ne!(leave(&gateway, 5, false).await.0, 200);
+    members[0].is_locked(None);
+    let (status, body) = leave(&gateway, 5, false).await;
+    assert!(status != 200 && body.to_string().contains("has data of db"), "{status}: {body}");
+}
+
+#[actix_web::test]
+async fn the_report_names_the_node_that_serves_unreplicated_data_even_when_it_is_dead() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    let served = json!({ "served_by": id(&gateway, 5) });
+    let invented = json!({ "served_by": "nobody" });
+    members[1]
+        .reports(json!({ "own_data": { "db": served, "<b>": served, "closed": {}, "other": invented } }));
+    gateway.run().await;
+    members[0].stop().await;
+    let expected = json!([{ "service": "db", "node_id": id(&gateway, 5) }]);
+    assert_eq!(gateway.get("/v1/fleet/report").await.1["data_nodes"], expected);
+}
+
+#[actix_web::test]
+async fn a_new_node_has_the_settings_before_its_first_list() {
+    let (mut gateway, members) = cluster(&[5]).await;
+    let settings = Document::parse("services.db.run = false", &Document::default()).unwrap();
+    gateway.registry().put_statement(&settings.draft("ours", 1, &[7; 32]).unwrap()).unwrap();
+    gateway.run().await;
+    told(&gateway, &members[0]).await;
+    assert_eq!(members[0].first_statements(), ["settings"]);
+}
