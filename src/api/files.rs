@@ -16,9 +16,18 @@ use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::{NodeContext, refuse};
 
+/// The rest of the query.
+#[derive(serde::Deserialize)]
+pub struct Condition {
+    /// The step must fail if the service is placed on this node, since it may have taken writes.
+    #[serde(default)]
+    unplaced: bool,
+}
+
 pub async fn files(
     node: web::Data<NodeContext>,
     query: web::Query<FilesQuery>,
+    condition: web::Query<Condition>,
     piece: web::Bytes,
 ) -> HttpResponse {
     // The step continues if the client disconnects, because a stopped service must be started again.
@@ -27,7 +36,7 @@ pub async fn files(
         let turn = node.registry.facts.data_folders().try_lock();
         let _turn = turn.map_err(|_| Error::other("another copy is being made; try again"))?;
         let query = query.into_inner();
-        Folder::of(&node, &query.service)?.step(query, piece).await
+        Folder::of(&node, &query.service)?.step(query, &condition, piece).await
     });
     match step.await.map_err(Error::other).and_then(|done| done) {
         Ok(bytes) => HttpResponse::Ok().body(bytes),
@@ -39,6 +48,8 @@ struct Folder<'a> {
     node: &'a NodeContext,
     name: String,
     data: PathBuf,
+    /// The service's uid and gid.
+    owner: Option<(u32, u32)>,
 }
 
 fn state(facts: &Facts, name: &str) -> Option<ServiceState> {
@@ -55,20 +66,30 @@ impl<'a> Folder<'a> {
     /// The name is looked up before it becomes part of a path.
     fn of(node: &'a NodeContext, name: &str) -> Result<Self> {
         let declared = node.registry.facts.services().remove(name).and_then(|service| service.backup);
-        match declared.and_then(|declared| declared.folder).map(PathBuf::from) {
-            Some(data) if data.starts_with(&node.volume_root) => Ok(Self { node, name: name.into(), data }),
+        let policy = node.registry.facts.policy(name);
+        // A node takes the data of a service before the settings place the service there.
+        let unplaced = policy.as_ref().filter(|policy| policy.has_unshared_data());
+        let unplaced = unplaced.and_then(|policy| policy.filesystem.writable.first().cloned());
+        let owner = policy.map(|policy| (policy.uid, policy.gid));
+        match declared.and_then(|declared| declared.folder).map(PathBuf::from).or(unplaced) {
+            Some(data) if data.starts_with(&node.volume_root) => {
+                Ok(Self { node, name: name.into(), data, owner })
+            }
             Some(_) => Err(Error::other("the service's data folder is not on the volume")),
             None => Err(Error::other("this node has no such service with the backup format `files`")),
         }
     }
 
-    async fn step(&self, query: FilesQuery, piece: web::Bytes) -> Result<Vec<u8>> {
+    async fn step(&self, query: FilesQuery, condition: &Condition, piece: web::Bytes) -> Result<Vec<u8>> {
         let (FilesQuery { step, offset, sha256, .. }, data) = (query, self.data.clone());
         let was = state(&self.node.registry.facts, &self.name);
         let (services, name) = (&self.node.registry.services, self.name.clone());
         match step {
             FilesStep::Pack => {
-                let packed = self.while_stopped(move |archive, go_on| archive.pack(&data, go_on)).await;
+                // Until the release is finalized, the previous one must be able to restore the archive.
+                let pack =
+                    if self.node.registry.facts.finalized() { Archive::pack_exactly } else { Archive::pack };
+                let packed = self.while_stopped(move |archive, go_on| pack(archive, &data, go_on)).await;
                 if is_up(was) {
                     self.report(services.ask(StartService { name }).await);
                 }
@@ -82,6 +103,9 @@ impl<'a> Folder<'a> {
             FilesStep::Check => self.check(&sha256).await?,
             FilesStep::Switch => {
                 self.check(&sha256).await?;
+                if condition.unplaced && self.node.registry.facts.runs_here(&name) {
+                    return Err(Error::other("the node now runs the service, so its data stays as it is"));
+                }
                 let was = state(&self.node.registry.facts, &self.name);
                 let replaced = self.while_stopped(move |archive, go_on| archive.replace(&data, go_on)).await;
                 // The old data is deleted before the start, because it counts against the service's quota.
@@ -113,15 +137,20 @@ impl<'a> Folder<'a> {
         if self.part().await?.sha256 != sha256 {
             return Err(Error::other("the staged archive is not the backup: its SHA-256 differs"));
         }
-        let data = self.data.clone();
-        self.work(false, move |archive, _| archive.rehearse(&data)).await
+        let (data, owner) = (self.data.clone(), self.owner);
+        self.work(false, move |archive, _| {
+            owner.map_or(Ok(()), |owner| Archive::make_target(&data, owner))?;
+            archive.rehearse(&data)
+        })
+        .await
     }
 
     async fn while_stopped(
         &self,
         work: impl FnOnce(&Archive, GoOn<'_>) -> Result<()> + Send + 'static,
     ) -> Result<()> {
-        if is_up(state(&self.node.registry.facts, &self.name)) {
+        let state = state(&self.node.registry.facts, &self.name);
+        if is_up(state) || state == Some(ServiceState::Stopping) {
             let stopped = self.node.registry.services.ask(StopService { name: self.name.clone() }).await;
             stopped.map_err(Error::other)?.map_err(Error::other)?;
         }

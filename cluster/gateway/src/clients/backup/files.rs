@@ -4,7 +4,7 @@
 use std::io::{Cursor, Read, Result};
 
 use orama_backup::Checked;
-use orama_protocol::backup::{AGENT_FILES_PATH, FILES_PIECE_BYTES, FilesStep, Part};
+use orama_protocol::backup::{AGENT_FILES_PATH, FILES_PIECE_BYTES, FilesStep, Part, UNPLACED_FILES_FORMAT};
 
 use super::{Endpoint, LONG_PATIENCE};
 
@@ -33,7 +33,8 @@ impl Folder {
     }
 
     pub fn switch(&self, part: &Part) -> Result<()> {
-        self.long_step(FilesStep::Switch, &format!("&sha256={}", part.sha256))
+        let condition = if part.format == UNPLACED_FILES_FORMAT { "&unplaced=true" } else { "" };
+        self.long_step(FilesStep::Switch, &format!("&sha256={}{condition}", part.sha256))
     }
 
     pub fn discard(&self) -> Result<()> {

@@ -81,7 +81,7 @@ impl Export<'_> {
 
     /// One node after the other, so that the service is stopped on only one at a time.
     fn folders(&mut self, name: &str, folders: &[Folder]) -> Put {
-        let mut missing = self.services.unreachable + self.services.by_name[name].differing;
+        let mut missing = self.services.by_name[name].unreachable + self.services.by_name[name].differing;
         for folder in folders {
             self.job.check().map_err(PutError::Sink)?;
             let part = node_part(name, *folder.agent.address.ip());
@@ -115,7 +115,8 @@ impl Export<'_> {
         let mut held = Spool::new(self.job).map_err(PutError::Source)?;
         let (mut list, failed) = self.gather(peers, &mut content, &mut held).map_err(PutError::Source)?;
         // Any node may have pins that no other knows of.
-        let unlisted = failed + self.services.unreachable + self.services.by_name[name].differing;
+        let unlisted =
+            failed + self.services.by_name[name].unreachable + self.services.by_name[name].differing;
         if unlisted > 0 {
             self.writer.gap(format!("{name}: the local pins of {unlisted} nodes that could not be asked"));
         }

@@ -1,6 +1,7 @@
 //! Runs backups and restores, one at a time, and the loop that schedules backups, raises their alarms and cleans up
 //! after a restore that did not finish.
 
+use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind, Read, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -11,6 +12,7 @@ use orama_backup::frames::Frame;
 use orama_backup::pins::Pin;
 use orama_protocol::backup::{
     BackupList, BackupStatus, CHALLENGE_TERM_CHARS, CreateRequest, REGISTRY_PART, Restore,
+    UNPLACED_FILES_FORMAT,
 };
 use orama_runtime::lock;
 use serde::{Deserialize, Serialize};
@@ -44,6 +46,9 @@ const CLEAN_UP: &str = "clean-up";
 struct Unfinished {
     /// Services may hold staged data.
     staged: bool,
+    /// The parts that may be staged on nodes that do not run their service.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    unplaced: BTreeSet<String>,
     /// The backup whose switch began.
     switching: Option<String>,
 }
@@ -253,10 +258,14 @@ impl BackupJobs {
             finalized = finalization.is_some_and(|release| release.finalized);
         }
         let (challenge, backup) = (order.challenge.clone(), order.backup.clone());
+        let unplaced = order.parts.iter().filter(|part| part.format == UNPLACED_FILES_FORMAT);
+        let unplaced = Vec::from_iter(unplaced.map(|part| part.name.clone()));
         let session = Mutex::new((Session::new(order, services, finalized)?, orama_runtime::now()));
-        self.store(move |this| this.note(|unfinished| unfinished.staged |= staged))
-            .await
-            .map_err(Error::other)?;
+        let begun = move |unfinished: &mut Unfinished| {
+            unfinished.staged |= staged;
+            unfinished.unplaced.extend(unplaced);
+        };
+        self.store(move |this| this.note(begun)).await.map_err(Error::other)?;
         *lock(&self.restoring) = Some(Arc::new(Restoring { challenge, backup, session, slot }));
         Ok(())
     }
@@ -341,8 +350,9 @@ impl BackupJobs {
         let (services, this) = (self.survey(agents).await?, self.clone());
         let Ok(slot) = self.await_slot(CLEAN_UP).await else { return Ok(()) };
         on_thread(move || {
-            restore::discard(&this.job(&slot).0, &services)?;
-            this.note(|unfinished| unfinished.staged = false).map_err(Error::other)
+            let unplaced = this.unfinished().map_err(Error::other)?.unplaced;
+            restore::discard(&this.job(&slot).0, &services, &unplaced)?;
+            this.note(|it| (it.staged, it.unplaced) = Default::default()).map_err(Error::other)
         })
         .await
     }

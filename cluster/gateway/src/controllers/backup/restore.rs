@@ -1,14 +1,15 @@
 //! One restore. The CLI decrypts, so that no node ever holds the identity. Each part is staged and checked against the
 //! hash that the owner signed; nothing changes until all are. The switch then replaces them one by one, each atomically.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{Error, ErrorKind, Read, Result, Seek as _};
 
 use orama_backup::pins::Pin;
 use orama_backup::{Checked, context};
 use orama_protocol::backup::{
-    DUMP_LIMIT_BYTES, Dump, FILES_FORMAT, Part, REGISTRY_PART, Restore, Restored, split_part,
+    DUMP_LIMIT_BYTES, Dump, FILES_FORMAT, Part, REGISTRY_PART, Restore, Restored, UNPLACED_FILES_FORMAT,
+    split_part,
 };
 use zeroize::Zeroizing;
 
@@ -51,6 +52,15 @@ fn refused(why: String) -> Error {
     Error::new(ErrorKind::InvalidInput, why)
 }
 
+/// Returns `None` for a part that holds no files.
+fn folder_of(part: &str, format: &str, services: &Services) -> Option<Result<Folder>> {
+    match format {
+        FILES_FORMAT => Some(services.folder(part)),
+        UNPLACED_FILES_FORMAT => Some(services.unplaced_folder(part)),
+        _ => None,
+    }
+}
+
 impl Session {
     /// `finalized`: no node runs, or can return to, an earlier release.
     pub fn new(order: Restore, services: Services, finalized: bool) -> Result<Self> {
@@ -58,8 +68,8 @@ impl Session {
             return Err(refused("the statement names no part".into()));
         }
         for Part { name, format, .. } in order.parts.iter().filter(|part| part.name != REGISTRY_PART) {
-            if format == FILES_FORMAT {
-                services.folder(name).map_err(context(format!("cannot restore {name}")))?;
+            if let Some(folder) = folder_of(name, format, &services) {
+                folder.map_err(context(format!("cannot restore {name}")))?;
                 continue;
             }
             let driver = services.driver(name, format).map_err(context(format!("cannot restore {name}")))?;
@@ -106,12 +116,11 @@ impl Session {
                 error => refused(error.to_string()),
             })?;
             Staged::Registry(dump)
+        } else if let Some(folder) = folder_of(name, &part.format, &self.services).transpose()? {
+            folder.stage(part, data).map(|()| Staged::Files(folder))?
         } else {
             match self.services.driver(split_part(name).0, &part.format)? {
-                Driver::Files(_) => {
-                    let folder = self.services.folder(name)?;
-                    folder.stage(part, data).map(|()| Staged::Files(folder))?
-                }
+                Driver::Files(_) => unreachable!("by its format"),
                 Driver::Rqlite(database) => database.stage(&mut data).map(|()| Staged::Rqlite(database))?,
                 Driver::Ipfs(peers) => Staged::Pins(StagedPins::new(job, peers, data)?),
                 Driver::Http { nodes, export, import } => {
@@ -202,8 +211,8 @@ fn drain(mut input: impl Read) -> Result<()> {
     std::io::copy(&mut input, &mut std::io::sink()).map(drop)
 }
 
-/// Removes what any earlier restore has staged in the services.
-pub fn discard(job: &Job, services: &Services) -> Result<()> {
+/// Removes what any earlier restore has staged in the services, and for the `unplaced` parts.
+pub fn discard(job: &Job, services: &Services, unplaced: &BTreeSet<String>) -> Result<()> {
     let discard = |(name, service): (&String, &super::services::Service)| match services
         .driver(name, service.format())
     {
@@ -216,7 +225,8 @@ pub fn discard(job: &Job, services: &Services) -> Result<()> {
         }
         Ok(Driver::Http { .. }) | Err(_) => Ok(()),
     };
-    let results: Vec<_> = services.by_name.iter().map(discard).collect();
+    let unplaced = unplaced.iter().filter_map(|part| services.any_folder(part)).map(|it| it.discard());
+    let results: Vec<_> = services.by_name.iter().map(discard).chain(unplaced).collect();
     let all_asked =
         if services.unreachable > 0 { Err(Error::other("a node is unreachable")) } else { Ok(()) };
     results.into_iter().chain([all_asked]).collect()

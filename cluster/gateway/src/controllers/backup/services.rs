@@ -45,6 +45,8 @@ pub struct Service {
     nodes: Vec<Ipv4Addr>,
     /// Nodes that have the service with another declaration or none, as during an update.
     pub differing: usize,
+    /// Nodes that did not answer, and on which the settings place it.
+    pub unreachable: usize,
     password: Redacted,
     own: Ipv4Addr,
 }
@@ -85,6 +87,9 @@ impl Services {
         let statuses: Vec<(Ipv4Addr, Status)> = nodes.iter().zip(answers).filter_map(believed).collect();
         let secrets = Common::new(secret.expose(), Vec::new());
 
+        let answered = |node: &Node| statuses.iter().any(|(address, _)| *address == node.wg_ip);
+        let reachable = Vec::from_iter(nodes.iter().map(|node| (node.node_id.as_str(), answered(node))));
+
         let mut by_name = BTreeMap::new();
         for (name, service) in statuses.iter().flat_map(|(_, status)| &status.services) {
             let is_new = !by_name.contains_key(name) && by_name.len() < SERVICES_MAX;
@@ -97,16 +102,15 @@ impl Services {
             alike.sort_by_key(|(address, service)| (!service.healthy, *address != own));
             let nodes = alike.into_iter().map(|(address, _)| address).collect();
             let password = Redacted::new(secrets.secret_of(name).to_string());
-            by_name
-                .insert(name.clone(), Service { declared, nodes, differing: differing.len(), password, own });
+            let (differing, unreachable) =
+                (differing.len(), placed(&settings, &workers, &reachable, name, false));
+            by_name.insert(name.clone(), Service { declared, nodes, differing, unreachable, password, own });
         }
         let agent = |node: &Node| {
             let agent = Endpoint::new(own, SocketAddrV4::new(node.wg_ip, agents.port()));
             Some((node.wg_ip, agent.with_token(node.agent_token.as_ref()?.expose())))
         };
         let agents = nodes.iter().filter_map(agent).collect();
-        let answered = |node: &Node| statuses.iter().any(|(address, _)| *address == node.wg_ip);
-        let reachable = Vec::from_iter(nodes.iter().map(|node| (node.node_id.as_str(), answered(node))));
         let out_of_reach = out_of_reach(&settings, &workers, &reachable);
         let (nodes, unreachable) = (nodes.len(), nodes.len() - statuses.len());
         Ok(Self { by_name, agents, nodes, unreachable, out_of_reach, separate: !common && nodes > 1 })
@@ -131,6 +135,20 @@ impl Services {
         }
     }
 
+    /// Where a part belongs whose node must not run its service yet, so that it overwrites no data in use.
+    pub fn unplaced_folder(&self, part: &str) -> Result<Folder> {
+        if self.folder(part).is_ok() {
+            return Err(Error::other("that node has started to run the service; run the command again"));
+        }
+        self.any_folder(part).ok_or_else(|| Error::other("no node has that address"))
+    }
+
+    pub fn any_folder(&self, part: &str) -> Option<Folder> {
+        let (service, node) = split_part(part);
+        let agent = self.agents.get(&node?).filter(|_| orama_backup::is_part_name(service))?;
+        Some(Folder { agent: agent.clone(), service: service.into() })
+    }
+
     /// Where a part in the format `files` belongs.
     pub fn folder(&self, part: &str) -> Result<Folder> {
         let (name, node) = split_part(part);
@@ -147,13 +165,21 @@ impl Services {
 /// `nodes` are ids, and whether each is reachable.
 fn out_of_reach(settings: &Settings, workers: &BTreeSet<String>, nodes: &[(&str, bool)]) -> BTreeSet<String> {
     let Some((first, _)) = nodes.iter().find(|(_, reachable)| *reachable) else { return BTreeSet::new() };
-    let runs = |name: &str, reachable: bool| {
-        let mut chosen =
-            nodes.iter().filter(|(id, is)| *is == reachable && may_run(settings, workers, id, name));
-        chosen.any(|(id, _)| settings.service_on(id, name).run != Some(false))
-    };
+    let runs = |name: &str, reachable: bool| placed(settings, workers, nodes, name, reachable) > 0;
     let named = settings.clone().for_node(first, Default::default()).services.0.into_keys();
     named.filter(|name| runs(name, false) && !runs(name, true)).collect()
+}
+
+/// Counts the reachable or the unreachable nodes on which the settings place a service.
+fn placed(
+    settings: &Settings,
+    workers: &BTreeSet<String>,
+    nodes: &[(&str, bool)],
+    name: &str,
+    reachable: bool,
+) -> usize {
+    let chosen = nodes.iter().filter(|(id, is)| *is == reachable && may_run(settings, workers, id, name));
+    chosen.filter(|(id, _)| settings.service_on(id, name).run != Some(false)).count()
 }
 
 impl Service {
@@ -196,6 +222,15 @@ mod tests {
         };
         assert_eq!(missed(true, false), ["redis"]);
         assert!(missed(true, true).is_empty() && missed(false, true).is_empty());
+    }
+
+    #[test]
+    fn a_dead_node_counts_only_against_the_services_that_are_placed_on_it() {
+        let settings =
+            Settings::parse("services.db.run = false\nnode.'node-10.0.0.1'.services.db.run = true");
+        let (settings, workers) = (settings.unwrap(), BTreeSet::from(["node-10.0.0.3".to_owned()]));
+        let nodes = [("node-10.0.0.1", true), ("node-10.0.0.2", false), ("node-10.0.0.3", false)];
+        assert_eq!(["db", "everywhere"].map(|name| placed(&settings, &workers, &nodes, name, false)), [0, 1]);
     }
 
     #[test]
