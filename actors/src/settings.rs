@@ -40,7 +40,7 @@ use crate::facts::Facts;
 use crate::lifecycle::Load;
 use crate::lifecycle::machine::Phase;
 use crate::ports::{BootPartition, Console, Uplink};
-use crate::services::{ServicesActor, StartService};
+use crate::services::{RestartServiceBecause, ServicesActor, StartService};
 use crate::supervise::{Link, lock};
 use crate::wg::{GetWireguard, WgActor};
 
@@ -246,14 +246,28 @@ impl Setup {
     }
 
     /// Publishes the service's credentials. If they have changed, a failed service is started, since it may
-    /// have failed for lack of them.
+    /// have failed for lack of them. One that runs is restarted if it has inherited a stable secret.
     fn publish_credentials(&self, ProfileReport { service, stored, .. }: &ProfileReport) {
         let state = || self.facts.services().get(service).map(|status| status.state);
-        if self.facts.publish_credentials(PUBLISHER, service, &stored.credentials)
-            && matches!(state(), Some(ServiceState::Backoff | ServiceState::Failed))
-        {
+        let before = self.facts.active(service).map_or(0, |active| active.credentials.inherited().count());
+        if !self.facts.publish_credentials(PUBLISHER, service, &stored.credentials) {
+            return;
+        }
+        let (name, has_inherited) = (service.clone(), stored.credentials.inherited().count() > before);
+        match state() {
             // If this message is lost, the service's next try starts it.
-            let _ = self.services.tell(StartService { name: service.clone() });
+            Some(ServiceState::Backoff | ServiceState::Failed) => {
+                _ = self.services.tell(StartService { name })
+            }
+            Some(ServiceState::Preparing | ServiceState::Starting | ServiceState::Running)
+                if has_inherited =>
+            {
+                let why = "it has inherited a stable secret".into();
+                if self.services.tell(RestartServiceBecause { name, why }).is_err() {
+                    tracing::error!(service, "cannot restart the service with its stable secret; restart it");
+                }
+            }
+            Some(_) | None => {}
         }
     }
 

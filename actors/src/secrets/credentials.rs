@@ -10,7 +10,8 @@ use actix::{AtomicResponse, Handler};
 use actix_web::{HttpResponse, web};
 use orama_config::grant::Applicant;
 use orama_config::settings::Document;
-use orama_config::settings::credentials::Values;
+use orama_config::settings::credentials::{INHERITED, Values};
+use orama_protocol::roles::CONTROL_PLANE_SECRETS;
 use orama_protocol::rotation::GrantRequest;
 use orama_protocol::routes::CREDENTIALS;
 use orama_protocol::statement::Body as _;
@@ -50,7 +51,19 @@ async fn seal_for(facts: &Facts, request: &GrantRequest) -> Result<String, Box<d
     let worker = Applicant::open(request, &*ask(facts, SharedKey(request.node_id.clone())).await?)?;
     let statement = facts.statements().statement(Document::KIND).filter(|it| it.secret.is_some());
     let statement = statement.ok_or("this node has no credentials")?;
-    let assigned = Document::of(&statement)?.credentials_of_worker(&worker.node_id);
+    let document = Document::of(&statement)?;
+    let mut assigned = document.credentials_of_worker(&worker.node_id);
+    if let Some(inherited) = document.credentials().remove(INHERITED).flatten() {
+        // The placement in the facts may lag behind the statement.
+        let settings = document.lenient().0;
+        let mut services = facts.profiles_in_use();
+        services.retain(|name, _| settings.assigns(&worker.node_id, name));
+        let policies = Vec::from_iter(services.keys().filter_map(|name| facts.policy(name)));
+        // A revision that only the worker runs may use the service's own secret.
+        let used = policies.iter().flat_map(|it| it.stable_secrets().into_iter().chain([it.name.as_str()]));
+        let names = used.filter(|name| !CONTROL_PLANE_SECRETS.contains(name)).collect();
+        assigned.insert(INHERITED.into(), inherited.select(&names, &Values::default()));
+    }
     let text = Zeroizing::new(serde_json::to_vec(&(statement.sha256(), assigned))?);
     Ok(sealed_to_text(&orama_wallet::seal(&worker.key, &text)?))
 }
@@ -93,8 +106,10 @@ fn lacking(facts: &Facts) -> Option<String> {
     let statement = statement.filter(|it| it.secret.is_none() || facts.is_worker(&own))?;
     let (document, fetched) =
         (Document::of(&statement).ok()?, facts.secrets().fetched_credentials(&statement));
-    let is_needed =
-        |service: &String| !fetched.contains_key(service) && document.lenient().0.assigns(&own, service);
+    let is_needed = |service: &String| {
+        !fetched.contains_key(service)
+            && (service == INHERITED || document.lenient().0.assigns(&own, service))
+    };
     document.credentials().keys().any(is_needed).then(|| statement.sha256())
 }
 

@@ -367,6 +367,26 @@ async fn a_new_credential_is_tried_node_by_node_and_a_failure_or_power_cut_keeps
 }
 
 #[actix::test]
+async fn an_inherited_stable_secret_restarts_only_its_users_without_a_trial_and_outlasts_a_reboot() {
+    let profile = format!(
+        "{APP}filesystem.writable = ['/d']\n\
+         file = [{{ path = '/d/a', text = '${{stable_secret}}', secret_of = 'db' }}]"
+    );
+    let inherited = |node: &Node, service| {
+        let values = node.facts().active(service).unwrap().credentials;
+        Vec::from_iter(values.inherited().map(|(name, value)| format!("{name}={value}")))
+    };
+    let node = cluster(1, &profile, LONG).await.remove(0);
+    let pids = |node: &Node| ["app", "other"].map(|name| node.facts().services()[name].pid);
+    let before = pids(&node);
+    node.hears(1, "credentials.stable_secret = { db = 'old', app = 'unused', other = 'unused' }").await;
+    node.reaches(1, Done).await;
+    node.house.wait("app", |status| status.healthy && status.pid != before[0]).await;
+    assert_eq!((pids(&node)[1], inherited(&node, "other").len()), (before[1], 0));
+    assert_eq!(inherited(&node.reboot(&profile, SHORT).await, "app"), ["db=old"]);
+}
+
+#[actix::test]
 async fn a_killed_worker_raises_an_alarm_and_a_node_that_goes_down_tells_its_peers() {
     let node = cluster(1, APP, SHORT).await.remove(0);
     let alarm = || node.facts().alarms().into_iter().find(|alarm| alarm.name == "killed-app");

@@ -5,7 +5,7 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use orama_config::settings::credentials::Values;
+use orama_config::settings::credentials::{INHERITED, Values};
 use orama_config::settings::services::{Resolved, Service};
 use orama_protocol::node_id;
 use orama_protocol::profiles::ProfileChange;
@@ -74,10 +74,13 @@ impl Profile {
     }
 
     /// Adopts credentials that the service has no value for yet. They need no trial, since the service cannot
-    /// run without them.
+    /// run without them, nor open a lost cluster's data without that cluster's stable secret.
     pub fn take_first_credentials(&mut self, latest: &Latest) {
         let offered = latest.credentials.get(self.name()).cloned().flatten().unwrap_or_default();
-        self.set_credentials(self.active.credentials.select(&self.active.policy.credentials(), &offered));
+        let inherited = latest.credentials.get(INHERITED).cloned().flatten().unwrap_or_default();
+        let (policy, kept) = (&self.active.policy, &self.active.credentials);
+        let values = kept.select(&policy.credentials(), &offered);
+        self.set_credentials(values.with_inherited(&policy.stable_secrets(), kept, &inherited));
     }
 
     fn set_credentials(&mut self, values: Values) {
@@ -86,12 +89,16 @@ impl Profile {
 
     /// Returns the values that these settings give to the credentials of `new`.
     fn credentials_for(new: &Active, latest: &Latest) -> Result<Values, (ProfileChange, Option<String>)> {
-        let (names, none) = (new.policy.credentials(), Values::default());
-        let values = match latest.credentials.get(&new.policy.name).filter(|_| !names.is_empty()) {
-            Some(Some(values)) => values.select(&names, &none),
-            Some(None) => return Err((ProfileChange::Waiting, Some("fetching its credentials".into()))),
-            None => none,
+        let (stable_secrets, none) = (new.policy.stable_secrets(), Values::default());
+        let select = |table: &str, names| match latest.credentials.get(table) {
+            Some(Some(values)) => Ok(values.select(names, &none)),
+            Some(None) if !names.is_empty() => {
+                Err((ProfileChange::Waiting, Some("fetching its credentials".into())))
+            }
+            Some(None) | None => Ok(Values::default()),
         };
+        let (names, inherited) = (new.policy.credentials(), select(INHERITED, &stable_secrets)?);
+        let values = select(&new.policy.name, &names)?.with_inherited(&stable_secrets, &none, &inherited);
         new.policy
             .check_credentials(|name| values.get(name))
             .map_err(|why| (ProfileChange::Refused, Some(why)))?;

@@ -7,9 +7,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use orama_config::grant::{Credentials, Entitlement};
+use orama_config::settings::Document;
+use orama_config::settings::credentials::{INHERITED, Values};
 use orama_policy::{Common, OtherNode, Policy};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotation::Rotation;
+use orama_protocol::statement::Body as _;
 
 pub use crate::compat::roles::reread;
 use crate::describe;
@@ -83,10 +86,25 @@ pub fn of_service(
         }
         None => {
             let values = facts.active(&policy.name).map(|active| active.credentials).unwrap_or_default();
+            if let Some(name) = awaited_inheritance(facts, policy, &values) {
+                return Err(LaunchFailure(format!("it waits for the inherited stable secret of {name}")));
+            }
+            let common =
+                values.inherited().fold(common, |common, (name, value)| common.inheriting(name, value));
             let common = common.with_credentials(policy, |name| values.get(name));
             common.map_err(|why| LaunchFailure(format!("{why}; see `orama service credential --help`")))
         }
     }
+}
+
+/// Returns a service whose stable secret the settings replace, and `values` still lack. The derived one would not
+/// open the restored data.
+fn awaited_inheritance<'a>(facts: &Facts, policy: &'a Policy, values: &Values) -> Option<&'a str> {
+    let mut lacking = policy.stable_secrets();
+    lacking.retain(|name| values.inherited().all(|(held, _)| held != *name));
+    lacking.first()?;
+    let settings = Document::of(&facts.statements().statement(Document::KIND)?).ok()?;
+    lacking.into_iter().find(|name| settings.has_credential(INHERITED, name))
 }
 
 /// Parses the credentials that a worker gets at enrollment in place of the cluster secret.

@@ -110,6 +110,8 @@ pub struct Common {
     /// A service, and the epoch of its certificate.
     epoch: Option<(String, String)>,
     credentials: BTreeMap<String, Zeroizing<String>>,
+    /// The stable secrets of a lost cluster, by service.
+    inherited: BTreeMap<String, Zeroizing<String>>,
 }
 
 enum Source {
@@ -129,6 +131,7 @@ impl Common {
             others,
             epoch: None,
             credentials: BTreeMap::new(),
+            inherited: BTreeMap::new(),
         }
     }
 
@@ -142,6 +145,7 @@ impl Common {
             others,
             epoch: None,
             credentials: BTreeMap::new(),
+            inherited: BTreeMap::new(),
         }
     }
 
@@ -159,6 +163,13 @@ impl Common {
         spec.check_credentials(&value_of)?;
         let entry = |name: &str| Some((name.to_owned(), Zeroizing::new(value_of(name)?.to_owned())));
         Ok(Self { credentials: spec.credentials().into_iter().filter_map(entry).collect(), ..self })
+    }
+
+    /// Replaces the `${stable_secret}` of a service with the one that it had in a lost cluster. Its keys stay.
+    #[must_use]
+    pub fn inheriting(mut self, service: &str, stable_secret: &str) -> Self {
+        self.inherited.insert(service.into(), Zeroizing::new(stable_secret.into()));
+        self
     }
 
     /// A secret that the profile uses and that is not here.
@@ -201,7 +212,8 @@ impl Common {
 
     /// `${stable_secret}` of a service: its `${secret}` before the first rotation.
     pub fn stable_secret_of(&self, service: &str) -> Zeroizing<String> {
-        self.of(service).map(|[_, stable]| stable.hex()).unwrap_or_default()
+        let derived = || self.of(service).map(|[_, stable]| stable.hex());
+        self.inherited.get(service).cloned().or_else(derived).unwrap_or_default()
     }
 
     /// In PEM.
@@ -275,9 +287,18 @@ fn name(key: &SecretKey) -> String {
 impl Spec {
     /// The services whose secrets its files contain.
     pub fn secrets(&self) -> BTreeSet<&str> {
+        self.owners_of(Variable::is_private)
+    }
+
+    /// The services whose `${stable_secret}` its files contain.
+    pub fn stable_secrets(&self) -> BTreeSet<&str> {
+        self.owners_of(|variable| variable == Variable::StableSecret)
+    }
+
+    fn owners_of(&self, is_wanted: fn(Variable) -> bool) -> BTreeSet<&str> {
         let files = self.files.iter().filter(|file| {
             let mut templates = [&file.text, &file.end].into_iter().chain(&file.each);
-            templates.any(|template| template.variables().any(Variable::is_private))
+            templates.any(|template| template.variables().any(is_wanted))
         });
         files.map(|file| file.secret_of.as_ref().unwrap_or(&self.name).as_str()).collect()
     }

@@ -5,8 +5,9 @@ mod upgrade;
 use std::sync::Arc;
 
 use orama_config::settings::Document;
+use orama_policy::ClusterSecret;
 use orama_protocol::Redacted;
-use orama_protocol::backup::{Backup, CREDENTIALS_TABLE, Cell, Dump};
+use orama_protocol::backup::{Backup, CREDENTIALS_TABLE, Cell, Dump, FIRST_SECRET_TABLE};
 use orama_protocol::gateway::AlarmForm;
 use orama_protocol::statement::Body as _;
 
@@ -133,6 +134,11 @@ impl Registry {
                 let row = [&*service, name, value].map(|text| cell(text.into())).into();
                 dump.tables.entry(CREDENTIALS_TABLE.into()).or_default().push(row);
             }
+        }
+        let secret = default_if_damaged(self.cluster_secret().map(Some))?;
+        if let Some(first) = secret.as_ref().and_then(|secret| ClusterSecret::of(secret.expose()).in_epoch(0))
+        {
+            dump.tables.insert(FIRST_SECRET_TABLE.into(), vec![vec![cell(first.current().into())]]);
         }
         Ok(())
     }

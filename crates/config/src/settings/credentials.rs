@@ -9,6 +9,9 @@ use subtle::ConstantTimeEq as _;
 use toml::{Table, Value};
 
 pub(super) const TABLE: &str = "credentials";
+/// Stands in place of a service, whose name has no underscore. Its credentials are the stable secrets that the cluster
+/// has inherited from a lost one, by service.
+pub const INHERITED: &str = "stable_secret";
 
 /// The values of one service's credentials.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -33,6 +36,24 @@ impl Values {
     pub fn select(&self, names: &BTreeSet<&str>, fallback: &Self) -> Self {
         let all = fallback.0.iter().chain(&self.0).filter(|(name, _)| names.contains(name.as_str()));
         Self(all.map(|(name, value)| (name.clone(), value.clone())).collect())
+    }
+
+    /// Adds the stable secrets of these services, under names that no credential can have. Each comes from the
+    /// table [`INHERITED`], unless `kept` has it already.
+    #[must_use]
+    pub fn with_inherited(mut self, services: &BTreeSet<&str>, kept: &Self, table: &Self) -> Self {
+        for service in services {
+            let name = format!("{INHERITED}.{service}");
+            let value = kept.0.get(&name).or(table.0.get(*service)).cloned();
+            self.0.extend(value.map(|value| (name, value)));
+        }
+        self
+    }
+
+    /// Returns the services and values that [`Self::with_inherited`] has added.
+    pub fn inherited(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix(INHERITED)?.strip_prefix('.')?, value)))
     }
 }
 

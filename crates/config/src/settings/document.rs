@@ -192,6 +192,11 @@ impl Document {
         services.map(|(service, names)| (service.clone(), values(service, names))).collect()
     }
 
+    /// Returns whether the settings name this credential, even if they came without their secrets.
+    pub fn has_credential(&self, service: &str, name: &str) -> bool {
+        self.public.get(credentials::TABLE).and_then(|services| services.get(service)?.get(name)).is_some()
+    }
+
     /// The credentials of the services that these settings assign to a worker.
     pub fn credentials_of_worker(&self, node_id: &str) -> BTreeMap<String, Values> {
         let settings = self.lenient().0;
