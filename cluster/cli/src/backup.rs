@@ -3,13 +3,14 @@
 
 mod commands;
 mod create;
-mod credentials;
 mod key;
+mod last;
 mod lineage;
 mod read;
 mod recovery;
 mod restore;
 mod source;
+mod takeover;
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -27,6 +28,7 @@ use serde_json::json;
 
 pub use self::commands::{BackupCommand, run};
 pub use self::key::replace_key;
+pub use self::last::find_last;
 pub use self::read::read_whole;
 pub use self::source::SourceArgs;
 use crate::connection::Connection;
@@ -214,9 +216,13 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
             let mut how = String::new();
             if args.replace || args.new_cluster {
                 let text = files[DUMP_FILE].as_bytes();
+                let mut shared = None;
                 if args.new_cluster {
-                    credentials::take_over(text, &gateway, &wallet, output)?;
+                    let dump = takeover::parse(text)?;
+                    takeover::take_over(&dump, &Default::default(), &gateway, &wallet, output)?;
+                    shared = Some(takeover::without_first_secret(dump));
                 }
+                let text = shared.as_ref().map_or(text, |shared| shared);
                 how = format!(" ({})", restore::registry(&gateway, &wallet, text, args.new_cluster, output)?);
             } else if !fill_registry(&gateway, &dump)? {
                 how = " (by the run that was interrupted)".into();

@@ -8,13 +8,13 @@ mod warnings;
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use orama_config::settings::{Change, Document, Scope, Settings, SettingsError};
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::statement::{Body as _, ClusterStatements, Delivery, OwnerStatement};
+use orama_protocol::trials::StatusWithTrials;
 use orama_release::Hash;
 use serde_json::json;
 
@@ -24,7 +24,7 @@ use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::{Gateway, PATIENCE};
 use crate::output::Output;
-use crate::selection::Node;
+use crate::selection::{Node, address_of};
 use crate::wait::Wait;
 use crate::wallet::{Verifiers, Wallet, WalletArgs};
 use crate::{bounded, fleet, statement, text};
@@ -134,10 +134,9 @@ pub fn run(command: ConfigCommand, connection: &Connection, output: &Output) -> 
 impl Part {
     /// An id needs no node: the tables of one that has left can still be removed.
     pub fn scope(&self, gateway: &Gateway) -> Result<Scope, Failure> {
-        let is_id = |name: &str| name.strip_prefix("node-").is_some_and(|it| it.parse::<Ipv4Addr>().is_ok());
         Ok(match (&self.label, &self.node) {
             (Some(label), _) => Scope::Label(label.clone()),
-            (None, Some(id)) if is_id(id) => Scope::Node(id.clone()),
+            (None, Some(id)) if address_of(id).is_some() => Scope::Node(id.clone()),
             (None, Some(name)) => Scope::Node(Node::named(name).find(&nodes(gateway)?)?.node_id.clone()),
             (None, None) => Scope::Cluster,
         })
@@ -149,7 +148,7 @@ pub fn current(gateway: &Gateway) -> Result<Settings, Failure> {
     Ok(document(&statement::state_with_secrets(gateway)?)?.lenient().0)
 }
 
-fn document(state: &ClusterStatements) -> Result<Document, Failure> {
+pub fn document(state: &ClusterStatements) -> Result<Document, Failure> {
     let document = state.latest(Document::KIND).map(Document::of).transpose();
     Ok(document.map_err(|error| Failure::because(Exit::Failed, &error))?.unwrap_or_default())
 }
@@ -307,9 +306,19 @@ pub fn draft(state: &ClusterStatements, after: &Document) -> Result<OwnerStateme
 }
 
 /// Whether any node may return to an earlier release, or has not said so.
-fn may_roll_back(state: &ClusterStatements) -> bool {
+pub fn may_roll_back(state: &ClusterStatements) -> bool {
     !state.silent.is_empty()
         || state.nodes.values().any(|node| node.release.as_ref().is_none_or(|it| it.can_roll_back))
+}
+
+/// Returns a node that runs release 0.5 or older, which it shows by reporting nothing about its services' own data.
+pub fn older_node(gateway: &Gateway, state: &ClusterStatements) -> Option<String> {
+    let is_older = |node_id: &&String| {
+        let status = gateway.get(&format!("/v1/node/status?node_id={node_id}")).ok();
+        let status = status.and_then(|body| serde_json::from_slice::<StatusWithTrials>(&body).ok());
+        status.is_some_and(|it| it.own_data.is_none() && !it.status.is_locked())
+    };
+    state.nodes.keys().find(is_older).map(|node_id| text::printable(node_id, 64))
 }
 
 impl Proposal {

@@ -5,6 +5,7 @@ pub use orama_protocol::fleet::{is_node, is_well, may_fail, nodes, verdict};
 use orama_protocol::gateway::{CustodyReport, FleetReport, Need, NodeReport};
 use orama_protocol::keys::RETURN_STEPS;
 use orama_protocol::peers::VOTERS;
+use orama_protocol::service_data::DataNode;
 use orama_protocol::states::{Keeper, NodePhase};
 use orama_protocol::troubles::{self, Kind, Troubles};
 
@@ -62,6 +63,21 @@ pub fn ages(body: &[u8]) -> Vec<ReleaseAge> {
 /// One line for each.
 pub fn age_lines(ages: &[ReleaseAge]) -> String {
     ages.iter().map(|age| printable(&age.line(), 300) + "\n").collect()
+}
+
+/// The nodes that serve unreplicated data, from a report as received; none from older gateways.
+pub fn data_nodes(body: &[u8]) -> Vec<DataNode> {
+    #[derive(serde::Deserialize)]
+    struct Data {
+        data_nodes: Vec<DataNode>,
+    }
+    serde_json::from_slice::<Data>(body).map(|found| found.data_nodes).unwrap_or_default()
+}
+
+/// The lines below the table of nodes: which of them may not fail, and how old their releases are.
+pub fn footer(body: &[u8]) -> String {
+    let data: String = data_nodes(body).iter().map(|data| printable(&data.line(), 300) + "\n").collect();
+    data + &age_lines(&ages(body))
 }
 
 /// The cluster's own name, which older gateways do not report, and how this machine reaches it.

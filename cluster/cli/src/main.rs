@@ -263,7 +263,7 @@ fn command() -> clap::Command {
 
 fn run(chosen: Command, connection: &connection::Connection, output: &Output) -> Result<ExitCode, Failure> {
     match chosen {
-        Command::Node(command) => node::run(command, connection, output)?,
+        Command::Node(command) => node::run(command, connection, backup::find_last, output)?,
         Command::Env(command) => env::run(command, connection, output)?,
         Command::Monitor(monitor::MonitorCommand::Report) => {
             monitor::report(&connection.with_key()?.for_diagnosis(), output)?

@@ -45,7 +45,7 @@ pub mod reconnect;
 mod recovery;
 mod refusals;
 pub mod renewed;
-mod replace;
+pub mod replace;
 mod role;
 pub mod several;
 mod signed;
@@ -300,7 +300,12 @@ pub struct EnrollArgs {
     genesis: genesis::GenesisArgs,
 }
 
-pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
+pub fn run(
+    command: NodeCommand,
+    connection: &Connection,
+    find_backups: replace::FindBackups,
+    output: &Output,
+) -> Result<(), Failure> {
     match command {
         NodeCommand::List(args) => list::run(&args, &connection.with_key()?.for_diagnosis(), output),
         NodeCommand::Invite { open: Some(command), .. } => {
@@ -309,7 +314,7 @@ pub fn run(command: NodeCommand, connection: &Connection, output: &Output) -> Re
         NodeCommand::Invite { args, open: None } => invite::run(&args, &connection.with_key()?, output),
         NodeCommand::ExportRecovery(wallet) => export::run(&wallet, connection, output),
         NodeCommand::Enroll(args) => join::run(&args, connection, output),
-        NodeCommand::Replace(args) => replace::run(&args, connection, output),
+        NodeCommand::Replace(args) => replace::run(&args, connection, find_backups, output),
         NodeCommand::Unlock(args) => genesis::unlock(args, connection, output),
         #[cfg(target_os = "linux")]
         NodeCommand::Unseal(args) => unseal::run(&args, output),

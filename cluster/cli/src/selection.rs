@@ -87,3 +87,8 @@ pub fn node_id(text: &str) -> Result<String, String> {
         Err("a node id has 1 to 64 letters, digits, `-`, `.` or `_`".to_owned())
     }
 }
+
+/// Returns the mesh address that a node's id contains.
+pub fn address_of(node_id: &str) -> Option<Ipv4Addr> {
+    node_id.strip_prefix("node-")?.parse().ok()
+}

@@ -36,16 +36,16 @@ pub fn run(args: &StatusArgs, gateway: Gateway, output: &Output) -> Result<(), F
         };
     }
     let (body, report) = fleet::fetch(&gateway).map_err(|error| directly(failed(error)))?;
-    let ages = fleet::ages(&body);
     let needs: Vec<_> = needs(&report)
         .iter()
         .map(|need| serde_json::json!({ "what": need.what, "next": need.next }))
         .collect();
     let json = serde_json::json!({
         "cluster": report.cluster, "verdict": verdict(&report), "may_fail": may_fail(&report), "needs": needs,
-        "report": output.complete::<FleetReport>(serde_json::json!(report)), "release_ages": ages,
+        "report": output.complete::<FleetReport>(serde_json::json!(report)), "release_ages": fleet::ages(&body),
+        "data_nodes": fleet::data_nodes(&body),
     });
-    output.answer(&json, &(text(&report, &gateway) + &fleet::age_lines(&ages)));
+    output.answer(&json, &(text(&report, &gateway) + &fleet::footer(&body)));
     if args.check { check(&report) } else { Ok(()) }
 }
 

@@ -11,13 +11,14 @@ use orama_backup::{Digest, context, pins};
 use orama_protocol::backup::{
     CHALLENGE_TERM_CHARS, Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH,
     RESTORE_PART_PATH, RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest,
-    node_part, split_part,
+    UNPLACED_FILES_FORMAT, node_part, split_part,
 };
 use orama_protocol::statement::OwnerStatement;
 use serde_json::json;
 
 use super::read::Meter;
 use super::source::{ChoiceArgs, Chosen, is_cluster, unreadable};
+use super::takeover::{self, Inheritance};
 use crate::backup_client::{follow, refused, status};
 use crate::connection::Connection;
 use crate::consent::Consent;
@@ -44,7 +45,7 @@ pub struct RestoreArgs {
     /// Restore only this service, its files of one node (`SERVICE_ADDRESS`), or `registry`; repeatable. A cluster's own registry is restored only if named here.
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// Put the files of the one node that --only names onto the node with this mesh address.
+    /// Put the files of the one node that --only names onto the node with this mesh address. It need not run the service yet.
     #[arg(long, value_name = "ADDRESS", requires = "only")]
     onto: Option<Ipv4Addr>,
     #[command(flatten)]
@@ -52,7 +53,7 @@ pub struct RestoreArgs {
 }
 
 /// Which side failed while data was staged.
-enum Stop {
+pub(super) enum Stop {
     Backup(io::Error),
     Gateway(CallError),
 }
@@ -63,7 +64,7 @@ impl From<io::Error> for Stop {
     }
 }
 
-struct Stager<'a> {
+pub(super) struct Stager<'a> {
     gateway: &'a Gateway,
     challenge: &'a str,
     meter: Meter<'a>,
@@ -71,7 +72,7 @@ struct Stager<'a> {
 
 impl Stager<'_> {
     /// `query` selects the part or pin, and `what` names it in errors.
-    fn send(&mut self, what: &str, query: &str, content: impl Read) -> Result<(), Stop> {
+    pub(super) fn send(&mut self, what: &str, query: &str, content: impl Read) -> Result<(), Stop> {
         let mut content = self.meter.watch(content);
         let sent = self
             .gateway
@@ -101,7 +102,7 @@ impl Stager<'_> {
 
 /// Signs the order, has `stage` send its parts, and switches. A new leader knows nothing of what was staged, so after
 /// a change of leader it starts over, once.
-fn carry_out(
+pub(super) fn carry_out(
     gateway: &Gateway,
     wallet: &Wallet,
     (backup, from_other_cluster, parts): (&str, bool, Vec<Part>),
@@ -203,14 +204,18 @@ pub fn registry(
     if !from_other_cluster && status(gateway)?.owner.is_none() && restore_unsigned(gateway, dump)? {
         return Ok(ON_HOLD.into());
     }
-    let mut digest = Digest::new(dump);
-    io::copy(&mut digest, &mut io::sink()).map_err(unreadable(DOING))?;
-    let order = ("a registry backup", from_other_cluster, vec![digest.part(REGISTRY_PART, REGISTRY_PART)]);
+    let order = ("a registry backup", from_other_cluster, vec![registry_part(dump)?]);
     let send = |stager: &mut Stager<'_>, _: &Part| {
         stager.send(REGISTRY_PART, &format!("part={REGISTRY_PART}"), dump)
     };
     let restored = carry_out(gateway, wallet, order, output, send)?;
     Ok(text::printable(restored.get(REGISTRY_PART).map_or("", |how| how), 500))
+}
+
+fn registry_part(dump: &[u8]) -> Result<Part, Failure> {
+    let mut digest = Digest::new(dump);
+    io::copy(&mut digest, &mut io::sink()).map_err(unreadable(DOING))?;
+    Ok(digest.part(REGISTRY_PART, REGISTRY_PART))
 }
 
 impl RestoreArgs {
@@ -245,11 +250,21 @@ impl RestoreArgs {
     }
 
     /// The parts under the names that say where they go.
-    fn targets(&self, parts: &[Part]) -> Result<Vec<Part>, Failure> {
+    fn targets(
+        &self,
+        parts: &[Part],
+        inheritance: &Inheritance,
+        gateway: &Gateway,
+    ) -> Result<Vec<Part>, Failure> {
         match (self.onto, parts) {
-            (None, _) => Ok(parts.into()),
+            (None, _) => Ok(parts.iter().map(|part| inheritance.target(part)).collect()),
             (Some(node), [part]) if split_part(&part.name).1.is_some() => {
-                Ok(vec![Part { name: node_part(split_part(&part.name).0, node), ..part.clone() }])
+                let (service, state) = (split_part(&part.name).0, statement::state(gateway)?);
+                let profile =
+                    state.nodes.get(&orama_protocol::node_id(node)).and_then(|it| it.profiles.get(service));
+                let is_unplaced = profile.is_some_and(|profile| !profile.run);
+                let format = if is_unplaced { UNPLACED_FILES_FORMAT } else { &part.format }.to_owned();
+                Ok(vec![Part { name: node_part(service, node), format, ..part.clone() }])
             }
             (Some(_), _) => {
                 Err(Failure::new(Exit::Usage, format!("{DOING}: --onto takes the files of one node"))
@@ -296,19 +311,30 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
         )));
     }
     let parts = args.parts(&chosen, from_other_cluster)?;
-    let targets = args.targets(&parts)?;
     let identity = chosen.identity()?;
-    let consequences = Vec::from_iter(targets.iter().map(|part| consequence(part, from_other_cluster)));
+    let registry = parts.iter().find(|part| from_other_cluster && part.name == REGISTRY_PART);
+    let read = |part| takeover::parse(&chosen.read(&identity, part).map_err(unreadable(DOING))?);
+    let foreign = registry.map(read).transpose()?;
+    let inheritance = match foreign.as_ref().filter(|_| args.only.is_empty()) {
+        Some(dump) => Inheritance::of((&parts, &summary.gaps), dump, &gateway, output)?,
+        None => Inheritance::default(),
+    };
+    let mut targets = args.targets(&parts, &inheritance, &gateway)?;
+    let consequences = targets.iter().map(|part| consequence(part, from_other_cluster));
+    let consequences = Vec::from_iter(consequences.chain(inheritance.consequences()));
     args.consent.ask(&format!("restoring {origin} as of {}: {}", summary.at, consequences.join("; ")))?;
     summary
         .gaps
         .iter()
         .for_each(|gap| output.warning(&format!("the backup lacks {}", text::printable(gap, 200))));
 
-    // These come first, as a service has no data folder to restore before it could start.
-    if let Some(registry) = parts.iter().find(|part| from_other_cluster && part.name == REGISTRY_PART) {
-        let registry = chosen.read(&identity, registry).map_err(unreadable(DOING))?;
-        super::credentials::take_over(&registry, &gateway, &chosen.wallet, output)?;
+    // The settings come first, so that a service can start as soon as it has its data.
+    let mut shared = None;
+    if let Some(dump) = foreign {
+        takeover::take_over(&dump, &inheritance, &gateway, &chosen.wallet, output)?;
+        let dump = shared.insert(takeover::without_first_secret(dump));
+        targets.retain(|part| part.name != REGISTRY_PART);
+        targets.push(registry_part(dump)?);
     }
     let dump =
         own_registry.then(|| chosen.read(&identity, &parts[0])).transpose().map_err(unreadable(DOING))?;
@@ -316,8 +342,11 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
         Restored::from([(REGISTRY_PART.into(), ON_HOLD.into())])
     } else {
         let stage = |stager: &mut Stager<'_>, target: &Part| {
-            let stored = if args.onto.is_some() { &parts[0] } else { target };
-            stager.part(&chosen, &identity, stored, &target.name)
+            if let Some(dump) = shared.as_ref().filter(|_| target.name == REGISTRY_PART) {
+                return stager.send(REGISTRY_PART, &format!("part={REGISTRY_PART}"), &dump[..]);
+            }
+            let stored = parts.iter().find(|part| args.onto.is_some() || inheritance.target(part) == *target);
+            stager.part(&chosen, &identity, stored.expect("each target has its part"), &target.name)
         };
         carry_out(&gateway, &chosen.wallet, (&summary.id, from_other_cluster, targets), output, stage)?
     };

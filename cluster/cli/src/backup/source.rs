@@ -120,6 +120,11 @@ pub fn bucket(file: Option<&PathBuf>, connection: &Connection) -> Result<(Bucket
 }
 
 impl SourceArgs {
+    /// Reads this file, or else the cluster's bucket.
+    pub fn of(file: Option<&Path>) -> Self {
+        Self { file: file.map(Path::to_owned), settings: None }
+    }
+
     pub fn is_the_clusters(&self) -> bool {
         self.file.is_none() && self.settings.is_none()
     }
@@ -162,15 +167,7 @@ pub fn newest<'a>(list: &'a BackupList, wanted: Option<&str>) -> Result<&'a Summ
         Vec::from_iter(list.backups.iter().filter(|it| wanted.is_none_or(|wanted| is_cluster(it, wanted))));
     let newest =
         matching.last().filter(|last| matching.iter().all(|other| other.cluster_id == last.cluster_id));
-    // Falling back to an older backup would hide the damage.
-    let hides = |id: &String| match newest {
-        Some(newest) => *id > newest.id && id.contains(&format!("-{:.8}-", newest.cluster_id)),
-        None => list.backups.is_empty(),
-    };
-    if let Some((id, why)) = list.rejected.iter().rfind(|(id, _)| hides(id)) {
-        return Err(Failure::new(Exit::Failed, format!("cannot use the latest backup, {id}: {why}"))
-            .next("use the owner's wallet, or name an earlier backup from `orama backup list`"));
-    }
+    check_none_is_hidden(list, newest.copied())?;
     let clusters =
         BTreeSet::from_iter(list.backups.iter().map(|it| format!("{} ({})", it.cluster_id, it.cluster_name)));
     let clusters = text::printable(&Vec::from_iter(clusters).join(", "), 1000);
@@ -182,6 +179,17 @@ pub fn newest<'a>(list: &'a BackupList, wanted: Option<&str>) -> Result<&'a Summ
                 .next("name one by its id with --from-cluster")
         }
     })
+}
+
+/// Fails if a backup after `newest` is damaged, since falling back to an older one would hide that.
+pub fn check_none_is_hidden(list: &BackupList, newest: Option<&Summary>) -> Result<(), Failure> {
+    let hides = |id: &String| match newest {
+        Some(newest) => *id > newest.id && id.contains(&format!("-{:.8}-", newest.cluster_id)),
+        None => list.backups.is_empty(),
+    };
+    let Some((id, why)) = list.rejected.iter().rfind(|(id, _)| hides(id)) else { return Ok(()) };
+    Err(Failure::new(Exit::Failed, format!("cannot use the latest backup, {id}: {why}"))
+        .next("use the owner's wallet, or name an earlier backup from `orama backup list`"))
 }
 
 /// A backup whose manifest is verified.

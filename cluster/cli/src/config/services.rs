@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use orama_config::settings::services::{Resolved, Service, portable};
 use orama_config::settings::{Document, Settings};
-use orama_policy::{Change, Direction, diff};
+use orama_policy::{Change, Direction, Policy, diff};
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ProfileChange, ProfileInUse, ReleaseProfile};
 use orama_protocol::statement::{ClusterStatements, Delivery};
 
@@ -46,6 +46,21 @@ pub fn release_profile(gateway: &Gateway, node_id: &str, name: &str) -> Result<R
     let doing = printable(&format!("cannot get the profile of {name} from {node_id}"), 200);
     // The name is part of what signers approve, so it is not the node's to choose.
     answer.map(|it| ReleaseProfile { service: name.into(), ..it }).map_err(|error| error.into_failure(&doing))
+}
+
+/// Returns the service's profile in each release that a node runs, or why it cannot be read.
+pub fn release_policies(
+    gateway: &Gateway,
+    state: &ClusterStatements,
+    name: &str,
+) -> Vec<Result<Policy, Failure>> {
+    let by_release =
+        BTreeMap::from_iter(holders(state, name).into_iter().rev().map(|(id, it)| (&it.base, id)));
+    let read = |node_id: &String| {
+        let release = release_profile(gateway, node_id, name)?;
+        resolve(&Service::default(), &release, &state.cluster).map(|resolved| resolved.policy)
+    };
+    by_release.into_values().map(read).collect()
 }
 
 /// The nodes that answered and whose release has this service.

@@ -1,6 +1,7 @@
 //! `orama node replace`: removes a dead or reflashed node, enrolls a machine, and gives it what the node had.
 //! Each step can be repeated. The removal comes first, as a dead voter would count against the larger group's quorum.
 
+mod data;
 mod plan;
 
 use std::cell::OnceCell;
@@ -15,6 +16,8 @@ use orama_protocol::gateway::{FleetReport, NodeReport};
 use orama_release::version;
 use serde_json::json;
 
+use self::data::{DataArgs, LostData};
+pub use self::data::{FindBackups, LastBackups};
 use self::plan::{Plan, Start};
 use super::enroll::{self, Cluster};
 use super::genesis::GenesisArgs;
@@ -50,12 +53,19 @@ pub struct ReplaceArgs {
     #[arg(long, value_name = "TIME", default_value = "15m", value_parser = text::parse_span)]
     wait: u64,
     #[command(flatten)]
+    data: DataArgs,
+    #[command(flatten)]
     consent: Consent,
     #[command(flatten)]
     wallet: WalletArgs,
 }
 
-pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+pub fn run(
+    args: &ReplaceArgs,
+    connection: &Connection,
+    find: FindBackups,
+    output: &Output,
+) -> Result<(), Failure> {
     let target = connection.target()?;
     let gateway = connection.open_with_key(&target)?;
     let environment = target.environment.ok_or_else(|| {
@@ -85,13 +95,16 @@ pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Resu
     // A wrong password ends the command here, before anything is removed.
     let mut cluster = Cluster::connect(&enroll_args, connection, &opened)?;
     let old = &plan.node_id;
+    let lost_data = || LostData::of(old, (&args.data, find), (&args.wallet, &opened), (connection, &gateway));
     match question {
         Some(question) => {
+            // Without quorum, the settings cannot be read before the removal.
+            let losses = if args.at.is_empty() { lost_data()?.consequences() } else { Vec::new() };
             if gateway.is_of_nodes() {
                 output.progress(&format!("{old} is removed first"));
                 leave::preview::show(old, &gateway, output);
             }
-            args.consent.ask(&question)?;
+            args.consent.ask(&[vec![question], losses].concat().join("; "))?;
             plan.save(&environment)?;
             let wallet = || Wallet::find_once(&args.wallet, &opened);
             leave::confirmed(old.clone(), &args.for_leave(old), &wallet, &gateway, &step)?;
@@ -107,6 +120,12 @@ pub fn run(args: &ReplaceArgs, connection: &Connection, output: &Output) -> Resu
     if let Some(warning) = older_release(enrolled, &members) {
         output.warning(&warning);
     }
+    // It is looked up again, since the owner may have placed a service elsewhere meanwhile.
+    let lost = lost_data().map_err(resumes)?;
+    if (is_resumed || !args.at.is_empty()) && !lost.consequences().is_empty() {
+        args.consent.ask(&lost.consequences().join("; ")).map_err(resumes)?;
+    }
+    lost.bring_to(&new, (&args.wallet, &opened), &gateway, &step).map_err(resumes)?;
     take_over(args, &plan, (&new, is_resumed), &opened, &gateway, &step).map_err(resumes)?;
     let json = json!({
         "status": "replaced", "node_id": new, "replaced": old, "name": plan.name, "labels": plan.labels,

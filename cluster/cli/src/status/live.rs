@@ -42,8 +42,8 @@ enum Wish {
 
 enum News {
     Report(Result<Box<FleetReport>, String>),
-    /// One line for each running release.
-    Ages(String),
+    /// The lines below the table.
+    Footer(String),
     Page(String, String),
 }
 
@@ -52,7 +52,7 @@ struct View {
     /// How this machine reaches the cluster.
     route: String,
     report: Option<(FleetReport, Instant)>,
-    ages: String,
+    footer: String,
     problem: Option<String>,
     table: TableState,
     /// Title and text of what lies over the table, and how far it is scrolled.
@@ -85,7 +85,7 @@ fn read_events() -> Receiver<io::Result<Event>> {
 fn fetch(gateway: &Gateway, asked: Receiver<Wish>, tells: Sender<News>) {
     loop {
         let report = fleet::fetch(gateway).map(|(body, report)| {
-            let _noticed_below = tells.send(News::Ages(fleet::age_lines(&fleet::ages(&body))));
+            let _noticed_below = tells.send(News::Footer(fleet::footer(&body)));
             report
         });
         let report = report.map_err(|error| error.into_failure("cannot refresh").what().to_owned());
@@ -174,7 +174,7 @@ impl View {
                 (self.report, self.problem) = (Some((*report, Instant::now())), None);
             }
             News::Report(Err(why)) => self.problem = Some(why),
-            News::Ages(lines) => self.ages = lines,
+            News::Footer(lines) => self.footer = lines,
             News::Page(title, text) => self.page = Some((title, text, 0)),
         }
     }
@@ -230,7 +230,7 @@ impl View {
         top.extend(needs.into_iter().map(|need| {
             Line::from(vec![Span::styled(need.what, bold), Span::raw(": "), Span::raw(need.next)])
         }));
-        top.extend(self.ages.lines().map(Line::raw));
+        top.extend(self.footer.lines().map(Line::raw));
         let width = usize::from(frame.area().width.max(1));
         // Each takes as many lines as it must be broken into.
         let height: usize = top.lines.iter().map(|line| line.width().max(1).div_ceil(width)).sum();
@@ -284,7 +284,7 @@ mod tests {
         let mut view = View { route: "devnet".into(), ..View::default() };
         assert!(screen(&mut view, 90).contains("connecting to the gateway"));
         view.hear(News::Report(Ok(report(3, 1, 4).into())));
-        view.hear(News::Ages("release 1.0.0 is 3 days old\n".into()));
+        view.hear(News::Footer("release 1.0.0 is 3 days old\n".into()));
         let shown = screen(&mut view, 90);
         assert!(shown.contains("cluster devnet") && screen(&mut view, 400).contains("3 days old"), "{shown}");
         assert!(shown.contains("2 of 3 nodes healthy") && shown.contains("UNREACHABLE"), "{shown}");

@@ -18,6 +18,7 @@ fn nothing_is_removed_without_a_dead_node_a_waiting_machine_and_a_confirmation()
     let report = json!({ "at": "2026-01-01T00:00:00Z", "nodes": [node(2, true), node(3, false)] });
     let gateway = FakeGateway::start(move |request, _| match request.line.as_str() {
         "GET /v1/fleet/report" => ok(&report.to_string()),
+        "GET /v1/cluster/statements" => ok(r#"{"cluster":"a","statements":[],"nodes":{},"silent":{}}"#),
         _ => error(409, "not now"),
     });
     let machine = FakeGateway::answering(ok(r#"{"code":"7K3M9QXZ","expires":""}"#));
