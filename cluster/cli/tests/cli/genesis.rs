@@ -144,6 +144,27 @@ fn a_wallet_that_does_not_do_its_part_sends_nothing_to_the_node() {
 }
 
 #[test]
+fn a_node_that_answers_before_it_asks_for_its_key_is_asked_again() {
+    for (phase, code) in [("joining", 0), ("waiting-for-owner", 0), ("waiting-for-peers", 1), ("running", 1)]
+    {
+        let has_refused = std::cell::Cell::new(false);
+        let node = FakeNode::start(move |request| {
+            match request.line.starts_with("GET /v1/agent/status") {
+            true => Some(ok(&serde_json::json!({
+                "node_id": "n", "version": "", "phase": phase, "reason": "", "healthy": false, "uptime_seconds": 1,
+                "slot": "a", "alarms": [], "services": {}, "update": "",
+                "agent": { "version": "", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} },
+            })
+            .to_string())),
+            false => (!has_refused.replace(true)).then(|| error(409, "not needed now")),
+        }
+        });
+        let ran = with_rw("", &node);
+        assert_eq!(ran.code, code, "{phase}: {ran:?}");
+    }
+}
+
+#[test]
 fn what_the_node_says_is_passed_on_and_another_node_is_not_signed_for() {
     let node = FakeNode::start(|_| Some(error(409, "no longer needed: the key is with 5 guardians")));
     let ran = with_rw("", &node);

@@ -13,10 +13,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use orama_protocol::Redacted;
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::genesis::{
     GENESIS_KEY_PATH, GenesisKey, UNLOCK_CHALLENGE_PATH, UNLOCK_PATH, UnlockRequest,
 };
 use orama_protocol::recovery::UnlockChallenge;
+use orama_protocol::states::NodePhase;
 use orama_wallet::Keystore;
 use orama_wallet::statement::{Unlock, UnlockKind};
 
@@ -196,7 +198,7 @@ fn find(args: &UnlockArgs, node_ip: Ipv4Addr, connection: &Connection) -> Result
     }
 }
 
-/// A node that boots listens a moment after its WireGuard is up.
+/// A node that boots listens a moment after its WireGuard is up, and takes a key a moment after that.
 fn first(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String, UnlockChallenge), Failure> {
     let mut wait = Wait::up_to(PATIENCE).every(ASK_AGAIN);
     loop {
@@ -204,9 +206,19 @@ fn first(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String
             Err(failure)
                 if failure.exit == Exit::Unreachable
                     && wait.again("the node is not reachable yet; retrying") => {}
+            Err(failure)
+                if failure.code == Some(ErrorCode::Conflict)
+                    && agent.status().is_ok_and(|status| may_soon_take(kind, &status.phase))
+                    && wait.again("the node does not ask for its key yet; retrying") => {}
             result => return result,
         }
     }
+}
+
+/// The phase is read after the refusal, so the node may have begun to wait meanwhile.
+fn may_soon_take(kind: UnlockKind, phase: &NodePhase) -> bool {
+    let is_with_guardians = kind == UnlockKind::Genesis && *phase == NodePhase::WaitingForPeers;
+    *phase == NodePhase::Starting || (phase.is_locked() && !is_with_guardians)
 }
 
 /// The sealed key, and a challenge.
