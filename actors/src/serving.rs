@@ -100,7 +100,7 @@ async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
             _ = node.changed() => {}
             _ = profiles.changed() => {}
             _ = machines.changed() => {}
-            // A command that sets data aside is marked done afterwards.
+            // `set-aside` marks its statement done after it has moved the data, which ends `left-SERVICE`.
             _ = statements.changed() => {}
             () = tokio::time::sleep(due), if !is_settled => {}
         }

@@ -63,7 +63,8 @@ impl Inheritance {
         } else if !stable_secrets.is_empty()
             && (config::may_roll_back(&state) || config::older_node(gateway, &state).is_some())
         {
-            // Release 0.5 would ignore them, and its next update would change the key of data in use.
+            // Release 0.5 ignores inherited secrets. Its services would encrypt data with the derived ones, and
+            // could not read that data once an update made them use the inherited ones.
             stable_secrets.clear();
             if !used.is_empty() {
                 let what =

@@ -166,7 +166,8 @@ impl Entry {
                 self.fill(&openat(&folder, name, flags, Mode::S_IRUSR)?.into(), content, go_on)?;
             }
         }
-        // A hard link shares all this with its first name, which may be a symbolic link.
+        // A hard link already has the owner, mode and time of its target. That may be a symbolic link, which
+        // `fchmodat` would follow.
         if !kind.is_hard_link() {
             fchownat(&folder, name, uid, gid, AtFlags::AT_SYMLINK_NOFOLLOW)?;
             if !kind.is_symlink() {

@@ -46,7 +46,8 @@ impl Membership {
         Ok(self.stranded_pin(node, survey).await?.map(|what| Loss { what, next: next.into() }))
     }
 
-    /// A node that has begun to leave goes silent when it erases itself, so then its last answer counts.
+    /// Returns the data that only this node has. A node that has begun to leave becomes unreachable when it erases
+    /// itself, so its last answer counts from then on.
     async fn own_data_of(&self, node: &Node, survey: &Survey) -> Option<Loss> {
         let mut answers = survey.nodes.iter().zip(&survey.statuses);
         let own = answers.find(|(other, _)| other.node_id == node.node_id).and_then(|(_, own)| own.as_ref());

@@ -86,7 +86,7 @@ async fn send_settings(registry: &Arc<Registry>, agents: &Agents, node: &Node) -
     else {
         return Ok(());
     };
-    // The successions say whose signature the settings need.
+    // The changes of owner go first, since the node checks the settings against the current owner.
     for statement in successions.into_iter().chain([settings]) {
         match call::post(agents, node, AGENT_STATEMENT_PATH, &statement).await {
             Err(why) if why.is_absent() => return Err(why.to_string()),
