@@ -7,6 +7,7 @@ mod genesis;
 #[path = "cli/support.rs"]
 mod support;
 
+use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
@@ -72,11 +73,12 @@ fn start_agent(bytes: usize) -> mpsc::Receiver<std::net::IpAddr> {
             let body = format!("{{\"error\":\"told through the tunnel {}\"}}", "x".repeat(bytes));
             let head =
                 format!("HTTP/1.1 409 X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n", body.len());
+            // The sender is reported before the answer, so that a CLI that has ended has no request unreported.
+            sender.send(from).unwrap();
             let mut stream = reader.into_inner();
             stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body.as_bytes())).unwrap();
             // The client's end first, so that nothing of the answer is cut off.
             let _gone = stream.read(&mut [0]);
-            sender.send(from).unwrap();
         }
     });
     seen
@@ -100,6 +102,7 @@ fn requests_go_through_the_commands_own_wireguard() {
     let (mesh, node_key) = start_mesh(folder.path(), &operator);
     // More than one TCP window and many packets.
     let seen = start_agent(400_000);
+    let senders = || seen.try_iter().collect::<BTreeSet<_>>();
     let file = folder.path().join("orama/nodes/node-10.0.0.1.toml");
     std::fs::create_dir_all(file.parent().unwrap()).unwrap();
     let text = format!(
@@ -115,12 +118,13 @@ fn requests_go_through_the_commands_own_wireguard() {
     for mode in ["always", "auto"] {
         let (code, errors) = unlock(folder.path(), mode);
         assert!(code == 1 && errors.contains("told through the tunnel"), "{mode}: {code} {errors}");
-        assert_eq!(seen.recv_timeout(orama_testing::wait::LIMIT).unwrap(), OPERATOR, "{mode}");
+        assert_eq!(senders(), BTreeSet::from([OPERATOR.into()]), "{mode}");
     }
     // The node is this very machine here, to which no network leads.
     let (code, errors) = unlock(folder.path(), "never");
     assert!(code == 1 && errors.contains("told through the tunnel"), "{errors}");
-    assert_ne!(seen.recv_timeout(orama_testing::wait::LIMIT).unwrap(), OPERATOR);
+    let direct = senders();
+    assert!(!direct.is_empty() && !direct.contains(&OPERATOR.into()), "{direct:?}");
 
     // Nobody behind the port: an error that says where, soon enough.
     drop(mesh);
