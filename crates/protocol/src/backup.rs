@@ -29,6 +29,8 @@ pub const AGENT_FILES_PATH: &str = "/v1/agent/files";
 pub const FILES_FORMAT: &str = "files";
 /// In a [`Restore`], the format of such a part for a node that does not run its service yet.
 pub const UNPLACED_FILES_FORMAT: &str = "files-unplaced";
+/// The format of a part that a service's export program has written, and that its import program reads.
+pub const EXPORT_FORMAT: &str = "export";
 /// Most of such a tar file in one request to an agent or its response.
 pub const FILES_PIECE_BYTES: usize = 4 << 20;
 /// Name and format of the part that holds the [`Dump`].
@@ -122,6 +124,18 @@ pub enum FilesStep {
 /// The name of the part with the files that `service` has on the node with this mesh address.
 pub fn node_part(service: &str, node: Ipv4Addr) -> String {
     format!("{service}_{node}")
+}
+
+const UNPLACED_SUFFIX: &str = "-unplaced";
+
+/// What a [`Restore`] calls the format of a [`node_part`] for a node that does not run its service yet.
+pub fn unplaced(format: &str) -> String {
+    format!("{format}{UNPLACED_SUFFIX}")
+}
+
+/// The reverse of [`unplaced`]: the format itself, and whether it had the suffix.
+pub fn split_format(format: &str) -> (&str, bool) {
+    format.strip_suffix(UNPLACED_SUFFIX).map_or((format, false), |format| (format, true))
 }
 
 /// The service of any part, and the node of a [`node_part`].
