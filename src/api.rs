@@ -13,7 +13,9 @@ mod keys;
 mod list;
 mod logs;
 mod metrics;
+mod moves;
 mod operator;
+mod outflow;
 mod peers;
 mod profile;
 mod refusals;
@@ -62,6 +64,7 @@ use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
 use orama_protocol::routes::{self, Caller, Port};
+use orama_protocol::service_data::AGENT_MOVE_PATH;
 use orama_protocol::signing::AGENT_SIGNING_PATH;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, STATEMENT_LIMIT_BYTES};
 use orama_protocol::update::AGENT_ROLLBACK_PATH;
@@ -106,6 +109,7 @@ pub(crate) struct NodeContext {
     /// The kernel's uptime when this agent started. It is large if the node runs as a process on a host.
     pub booted_seconds: f64,
     pub volume_root: PathBuf,
+    pub programs: orama_actors::service::programs::Programs,
 }
 
 impl NodeContext {
@@ -169,6 +173,9 @@ fn routes(config: &mut web::ServiceConfig, node: NodeContext, sources: Sources) 
         .app_data(web::Data::new(sources))
         .app_data(web::Data::new(gate))
         .app_data(web::Data::new(status::Last::default()))
+        .app_data(web::Data::new(files::Imports::default()))
+        .app_data(web::Data::new(outflow::Outflows::default()))
+        .app_data(web::Data::new(moves::Passes::default()))
         .app_data(web::Data::new(list::LastList::default()))
         .app_data(json_body(BODY_LIMIT_BYTES))
         .app_data(web::QueryConfig::default().error_handler(|error, _| {
@@ -189,6 +196,7 @@ fn routes(config: &mut web::ServiceConfig, node: NodeContext, sources: Sources) 
         .service(resource(AGENT_REPLICAS_PATH, Method::GET, replicas::survey))
         .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
         .service(web::resource("/v1/agent/peers").route(delta).put(list::whole).app_data(list))
+        .service(resource(AGENT_MOVE_PATH, Method::POST, moves::step).app_data(piece.clone()))
         .service(resource(AGENT_FILES_PATH, Method::POST, files::files).app_data(piece))
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))

@@ -124,6 +124,7 @@ pub async fn run_on(
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
     let sources = Sources::new(platform, &settings, &roster, logs.clone(), system.image.date);
     let launcher = platform.launcher(&policies, facts)?;
+    let programs = orama_actors::service::programs::Programs::new(Arc::clone(&launcher), logs.clone());
     let common = actors.start_services(launcher, logs, &policies, &roster, timings)?;
     let (valid, rejected) = (roster.plans.len(), roster.refused.len());
     tracing::info!("{valid} services have a profile, {rejected} profiles were rejected");
@@ -131,6 +132,7 @@ pub async fn run_on(
     let release = actors.release_trial(&system, config, timings);
     actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
     let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
+    orama_actors::homes::start(facts, volume.data.root());
     orama_actors::serving::start(facts, volume.data.root());
     names::keep(&settings.run.join(HOSTS), facts, services.clone())?;
     follow_placement(&actors, network.firewall.clone(), services);
@@ -170,6 +172,7 @@ pub async fn run_on(
         boot_id: system.boot_id.clone(),
         booted_seconds: system.booted_seconds,
         volume_root: volume.data.root().into(),
+        programs,
     };
     loops::start_api(&actors, node, sources);
     start_updates(&actors, config, system, timings);

@@ -24,6 +24,7 @@ pub mod wg;
 // The loops that keep the guardian's shares, and the nodes that serve unshared data. They own state as an
 // actor does, but have no mailbox.
 pub mod held;
+pub mod homes;
 pub mod serving;
 
 // The links to all actors, what they share, and the items of earlier releases.

@@ -27,6 +27,7 @@ pub mod machine;
 pub mod notify;
 mod plan;
 pub mod probe;
+pub mod programs;
 mod quota;
 pub mod reasons;
 pub mod replicas;
@@ -165,8 +166,8 @@ impl ServiceActor {
 
     fn apply(&mut self, event: Event, context: &mut Context<Self>) {
         let before = self.state.phase;
-        // The settings may have moved the service off this node while the request was queued.
-        if matches!(event, Event::Start | Event::Restart(_)) && !self.links.facts.runs_here(&self.plan.name) {
+        // The settings may have moved the service off this node, or held it, while the request was queued.
+        if matches!(event, Event::Start | Event::Restart(_)) && !self.links.facts.may_run(&self.plan.name) {
             return;
         }
         self.follow_profile(&event);

@@ -2,7 +2,7 @@
 //! reverse, forwards commands to each service's own actor, and reports rejected profiles. It spawns no
 //! process itself.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use orama_config::settings::Document;
 use orama_protocol::agent::{LOG_LINES_MAX, ServiceState, ServiceStatus};
 use orama_protocol::statement::Body as _;
 
+use crate::facts::copies::Hold;
 use crate::facts::placement::Placement;
 use crate::facts::{Facts, GATEWAY, REGISTRY};
 use crate::lifecycle::BootEvent;
@@ -71,6 +72,8 @@ pub struct ServicesActor {
     starting: Option<Starting>,
     /// The number of `StartAll` messages so far. A `StopAll` that is under way is cancelled when it changes.
     starts: Rc<Cell<u32>>,
+    /// The services with unshared data that were not allowed to run when this actor last looked.
+    barred: RefCell<BTreeSet<String>>,
 }
 
 #[derive(Default)]
@@ -225,14 +228,43 @@ impl Roster {
 impl ServicesActor {
     /// `links` must come from [`supervise_services`] with the same roster.
     pub fn new(to: impl Into<Links>, roster: Arc<Roster>, launch: LaunchThread, links: ServiceLinks) -> Self {
-        Self { to: to.into(), roster, launch, links, starting: None, starts: Rc::default() }
+        let (starts, barred) = Default::default();
+        Self { to: to.into(), roster, launch, links, starting: None, starts, barred }
+    }
+
+    /// Stops the services with unshared data that may no longer run, and starts those that now may.
+    fn follow_holds(&mut self) {
+        let facts = &self.to.facts;
+        // `StartAll` is about to start them in order.
+        let is_early = self.starts.get() == 0 && facts.node().phase == Phase::StartingServices;
+        for (name, link) in self.links.iter() {
+            if !facts.policy(name).is_some_and(|policy| policy.has_unshared_data()) {
+                continue;
+            }
+            if !facts.may_run(name) {
+                self.barred.borrow_mut().insert(name.clone());
+                // A service that waits for the boot's check is not counted as stopped on purpose.
+                if facts.held_by(name) != Some(Hold::Checking) || facts.run(name).is_some() {
+                    let _ = link.tell(service::Stop { why: "its data is not current here".into() });
+                }
+            } else if self.barred.borrow_mut().remove(name) {
+                match &mut self.starting {
+                    Some(starting) => {
+                        _ = (starting.requested.remove(name), starting.acknowledged.remove(name))
+                    }
+                    None if is_early => {}
+                    None => _ = self.startable(name).map(|link| link.tell(service::Start)),
+                }
+            }
+        }
     }
 
     /// Starts every service whose dependencies have settled, and notifies the boot actor once all have been
     /// spawned or have failed.
     fn advance(&mut self, context: &mut Context<Self>) {
         let mut order = self.roster.order();
-        order.retain(|node| self.to.facts.runs_here(&node.name));
+        let facts = &self.to.facts;
+        order.retain(|node| facts.may_run(&node.name) || facts.held_by(&node.name) == Some(Hold::Checking));
         let Some(Starting { requested, acknowledged }) = &mut self.starting else { return };
         let services = self.to.facts.services();
         let settled: BTreeMap<String, bool> = order
@@ -260,7 +292,7 @@ impl ServicesActor {
             gateway.for_each(|gateway| gateway.after.retain(|name| name != REGISTRY));
         }
         for name in order::may_start(&order, requested, &settled) {
-            if self.roster.waits(&name, &self.to.facts) {
+            if self.roster.waits(&name, facts) || !facts.may_run(&name) {
                 continue;
             }
             let Some(link) = self.links.get(&name).cloned() else { continue };
@@ -314,6 +346,10 @@ impl ServicesActor {
         if !self.to.facts.runs_here(name) {
             return Err(OrderError::TurnedOff(name.into()));
         }
+        if let Some(reason) = self.to.facts.hold(name) {
+            self.barred.borrow_mut().insert(name.into());
+            return Err(OrderError::NotNow { name: name.into(), phase: "holding it", reason });
+        }
         let node = self.to.facts.node();
         let early = name == EARLY_SERVICE && node.phase.serves_early();
         if early || node.volume_ready && node.phase.may_run_services() {
@@ -351,6 +387,7 @@ impl Actor for ServicesActor {
         context.add_message_stream(unfold(self.to.facts.watch_profiles(), async |mut profiles| {
             profiles.changed().await.ok().map(|()| (PlacementChanged, profiles))
         }));
+        self.follow_holds();
         // If a panic restarted this actor halfway through a start, it resumes that. Once the start is over,
         // a service that is down may have been stopped on purpose, and is left alone.
         let node = self.to.facts.node();
@@ -406,6 +443,7 @@ impl Handler<PlacementChanged> for ServicesActor {
     type Result = ();
 
     fn handle(&mut self, _: PlacementChanged, context: &mut Self::Context) {
+        self.follow_holds();
         self.advance(context);
     }
 }

@@ -2,7 +2,7 @@
 //! publishes it for the gateway's directory and the mesh names. `machine` makes the decisions. It starts, stops
 //! and deletes nothing.
 //!
-//! Only the owner's settings change a stored choice. A node that has none, or has missed settings, asks the
+//! Only the owner changes a stored choice. A node that has none, or has missed settings, asks the
 //! control plane. A reply can only select among the nodes on which the settings place the service.
 
 mod alarms;

@@ -180,7 +180,7 @@ impl Handler<Unlock> for UnlockActor {
 
     fn handle(&mut self, Unlock { state }: Unlock, _: &mut Self::Context) -> Self::Result {
         if let Ok(key) = orama_mesh::PrivateKey::from_base64(state.wireguard.private_key.expose()) {
-            self.links.facts.publish_wireguard_key(PUBLISHER, key.public());
+            self.links.facts.publish_wireguard_key(PUBLISHER, &key);
         }
         // Apply the limits on peers before the volume's services start. A failure only raises an alarm,
         // because staying locked would not fix it.
@@ -253,7 +253,7 @@ impl Handler<Provision> for UnlockActor {
         let client = self.client(&setup.private_key);
         let (node_id, wg_ip) = (setup.node_id.clone(), setup.address.addr());
         let identity = Identity { node_id, wg_ip, first: setup.first };
-        links.facts.publish_wireguard_key(PUBLISHER, setup.private_key.public());
+        links.facts.publish_wireguard_key(PUBLISHER, &setup.private_key);
         let successions = setup.successions.clone();
         self.is_closed = false;
         let work = async move {

@@ -72,6 +72,10 @@ async fn perform(
     stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
     tracing::warn!(service = name, "setting the service's data aside as {new}");
     let moved = blocking(move || copies.switch(wanted.as_deref(), &new)).await;
+    let moved = match moved {
+        Ok(()) => crate::homes::data_replaced(facts, &name).await,
+        failed => failed,
+    };
     // A restart also ends a process that another command has started on the old folders meanwhile.
     if !was_stopped || facts.run(&name).is_some() {
         let _ = services.ask(RestartServiceBecause { name, why: "its data was set aside".into() }).await;

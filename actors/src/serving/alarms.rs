@@ -9,7 +9,7 @@ const NAMED_NODES: usize = 5;
 
 /// `is_overdue` says that this node has asked the control plane for long enough.
 pub(super) fn text(service: &str, record: &ServingNodes, view: &View, is_overdue: bool) -> Option<String> {
-    let spread = Some(&view.services[service]).filter(|spread| !spread.is_interchangeable)?;
+    let spread = Some(&view.services[service]).filter(|it| !it.is_interchangeable && !it.is_per_node)?;
     let Some(first) = spread.candidates.first() else { return without_a_node(service, record, view) };
     let has_own_data = spread.has_own_data;
     let Some(holder) = known(service, record, view) else {
@@ -26,38 +26,58 @@ pub(super) fn text(service: &str, record: &ServingNodes, view: &View, is_overdue
         let has_several = spread.candidates.len() > 1 && spread.chosen.is_none();
         let is_told = has_own_data && has_several && *node_id == view.own_id;
         return is_told.then(|| {
-            let (others, steps) = (used_elsewhere(service, holder, record, view), steps(service, holder, view));
+            let others = used_elsewhere(service, holder, record, view);
             format!(
                 "{service} has separate copies of its data on {nodes}; connections go only to {node_id}{others}; \
-                 {look}; to use only that copy, which deletes none, run {steps}"
+                 {look}; to use only that copy, which deletes none, run `orama service move {service} --to {node_id}`"
             )
         });
     }
     // The alarm of the data that a service follows names the step for both.
     let is_open = |owner: &String| destination(owner, record, view).is_some();
     let matters = has_own_data || (spread.has_ports && spread.follows.iter().all(is_open));
+    let next = match (has_own_data, view.nodes.contains(holder)) {
+        (true, true) => return_home(service, holder),
+        (true, false) => format!("{look}; {}", start_over(service, first)),
+        (false, _) => format!(
+            "bring it back there, or to continue on {}, run {}",
+            first.node_id,
+            steps(service, first, view)
+        ),
+    };
     (matters && first.node_id == view.own_id).then(|| {
         format!(
             "connections to {service} are closed: the machine that served them, {node_id}, no longer runs it, and \
-             the data on {nodes} is not the same; bring it back there, or {look}; to continue on {}, run {}",
-            first.node_id,
-            steps(service, first, view),
+             the data on {nodes} is not the same; {next}"
         )
     })
 }
 
 /// A service that the owner has turned off everywhere raises no alarm.
 fn without_a_node(service: &str, record: &ServingNodes, view: &View) -> Option<String> {
-    let holder = known(service, record, view).filter(|holder| !view.nodes.contains(holder))?;
-    let is_wanted = view.services[service].assignment.only.as_ref().is_none_or(|named| !named.is_empty());
+    let (holder, spread) = (known(service, record, view)?, &view.services[service]);
+    let is_wanted = spread.assignment.only.as_ref().is_none_or(|named| !named.is_empty());
     let first = view.nodes.first().filter(|first| is_wanted && first.node_id == view.own_id)?;
-    Some(format!(
-        "{service} runs on no node: the machine with its data, {}, is gone; to continue on {}, \
-         restore a backup onto that node, then run {}",
-        holder.node_id,
-        first.node_id,
-        steps(service, first, view),
-    ))
+    let (state, next) = match (spread.has_own_data, view.nodes.contains(holder)) {
+        (true, true) => ("is not set to run it", return_home(service, holder)),
+        (true, false) => ("is gone", start_over(service, first)),
+        (false, true) => return None,
+        (false, false) => {
+            ("is gone", format!("to continue on {}, run {}", first.node_id, steps(service, first, view)))
+        }
+    };
+    Some(format!("{service} runs on no node: the machine with its data, {}, {state}; {next}", holder.node_id))
+}
+
+fn return_home(service: &str, home: &Holder) -> String {
+    format!("run `orama service enable {service} --node {}`", home.node_id)
+}
+
+fn start_over(service: &str, Holder { node_id, .. }: &Holder) -> String {
+    format!(
+        "to continue on {node_id}, restore a backup onto it if you have one, then run \
+         `orama service accept {service} --node {node_id}`"
+    )
 }
 
 fn list(nodes: &[Holder]) -> String {

@@ -7,6 +7,7 @@ use std::path::Path;
 use orama_protocol::service_data::OwnData;
 
 use crate::facts::Facts;
+use crate::facts::placement::Holder;
 
 /// Returns `None` while the volume is closed. It opens the folder of each service that is not placed here.
 pub fn own_data(facts: &Facts) -> Option<BTreeMap<String, OwnData>> {
@@ -15,10 +16,21 @@ pub fn own_data(facts: &Facts) -> Option<BTreeMap<String, OwnData>> {
         let name = &policy.name;
         let has_copy =
             facts.runs_here(name) || policy.filesystem.writable.iter().any(|it| may_have_files(it));
-        (name.clone(), OwnData::new(has_copy, facts.serving_node(name)))
+        let (mut data, holder) = (OwnData::new(has_copy, facts.serving_node(name)), facts.holder(name));
+        data.is_home_gone = holder.as_ref().is_some_and(|holder| !is_member(facts, holder));
+        (data.home, data.runs_only_at_home) = (holder.map(|it| it.node_id), facts.runs_only_at_home(name));
+        data.generation = facts.home(name).map_or(0, |home| home.generation);
+        (data.held, data.bytes) = (facts.hold(name), facts.data_bytes(name).filter(|_| has_copy));
+        data.awaits_data = crate::homes::awaits_data(facts, name);
+        (name.clone(), data)
     });
     let was_open = facts.node().volume_ready;
     Some(report.collect()).filter(|_| was_open && facts.node().volume_ready)
+}
+
+fn is_member(facts: &Facts, Holder { node_id, public_key }: &Holder) -> bool {
+    let machines = facts.machines();
+    [machines.own_key.clone(), machines.key_of(node_id)].contains(&Some(public_key.clone()))
 }
 
 /// A folder that cannot be read counts as having files.
@@ -35,10 +47,14 @@ pub(super) fn report_left_behind(facts: &Facts) {
     for (name, data) in services {
         let text = (data.has_copy && !facts.runs_here(&name)).then(|| {
             let node_id = &own.node_id;
-            format!(
-                "{name} does not run here, so no new backup holds the data that it has left; run \
-                 `orama service enable {name} --node {node_id}`, or give the data up with `orama service set-aside`"
-            )
+            let give_up = format!("`orama service set-aside {name} --node {node_id}`");
+            let next = match data.home.as_ref().is_none_or(|home| home == node_id) {
+                true => format!(
+                    "run `orama service enable {name} --node {node_id}`, or give the data up with {give_up}"
+                ),
+                false => format!("this is not the copy that clients use, so give it up with {give_up}"),
+            };
+            format!("{name} does not run here, so no new backup holds the data that it has left; {next}")
         });
         facts.report_alarm(&format!("left-{name}"), text);
     }

@@ -1,7 +1,8 @@
 //! Decides which node serves each service that uses unshared data. Pure. The first rule that applies counts:
 //!
-//! 1. The settings name exactly one node: that one.
-//! 2. This node has a choice, and has seen all settings since: the choice stays, even if its node is gone.
+//! 1. The owner has recorded a home, or the settings leave one node for a service without data: that one.
+//! 2. This node has a choice: it stays, even if its node is gone. For a service without data, the node must have seen
+//!    all settings since.
 //! 3. The control plane has a choice: that one.
 //! 4. Nobody has one: the node of the data that the service uses, or else the first, which is the one that
 //!    releases before 0.6 preferred.
@@ -18,8 +19,10 @@ fn has_missed_settings(record: &ServingNodes, view: &View) -> bool {
 
 /// Applies the first two rules.
 pub(super) fn known<'a>(service: &str, record: &'a ServingNodes, view: &'a View) -> Option<&'a Holder> {
-    let kept = record.services.get(service).filter(|_| !has_missed_settings(record, view));
-    view.services[service].chosen.as_ref().or(kept)
+    let spread = Some(&view.services[service]).filter(|spread| !spread.is_per_node)?;
+    let kept =
+        record.services.get(service).filter(|_| spread.has_own_data || !has_missed_settings(record, view));
+    spread.chosen.as_ref().or(kept)
 }
 
 /// Returns the new record, or `None` if that takes the `replies` of more witnesses.
@@ -32,7 +35,7 @@ pub(super) fn decide(record: &ServingNodes, view: &View, replies: &[ServingNodes
     // A service comes before those that follow it.
     let mut spreads = Vec::from_iter(&view.services);
     spreads.sort_by_key(|(_, spread)| spread.follows.len());
-    for (name, spread) in spreads {
+    for (name, spread) in spreads.into_iter().filter(|(_, spread)| !spread.is_per_node) {
         let needs_none = spread.candidates.is_empty() || spread.is_interchangeable;
         // A service that is away while the owner chooses its data returns to that data.
         if spread.is_interchangeable && spread.follows.iter().any(|it| view.services[it].chosen.is_some()) {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Scope};
 use orama_config::statement::Authority;
 use orama_policy::{Policy, Sets};
@@ -23,11 +24,13 @@ use crate::trials::tests::until;
 
 const FILES: &str = "filesystem.writable = ['/data']\nbackup.format = 'files'\n";
 /// `web` follows the data of `db` through `api`. The settings cannot turn off `log`, since `raft` needs it.
-const PROFILES: [(&str, &[&str]); 8] = [
+const PROFILES: [(&str, &[&str]); 10] = [
     ("db", &[FILES, "landlock.tcp_bind = [5432]"]),
     ("api", &["after = ['db']"]),
     ("web", &["after = ['api']\nlandlock.tcp_bind = [8443]"]),
     ("uploads", &[FILES, "after = ['db']"]),
+    ("declared", &[FILES, "state = 'one-copy'"]),
+    ("each", &[FILES, "state = 'per-node'"]),
     ("static", &[]),
     ("cache", &["filesystem.writable = ['/cache']"]),
     ("log", &[FILES]),
@@ -112,12 +115,17 @@ impl Cluster {
         self.nodes.get_mut(&last).unwrap()
     }
 
-    /// Does what `orama service enable` or `disable` does with these words.
+    /// Does what `orama service enable` or `disable` does with these words, or what `move` and `accept` do to the home.
     async fn run(&mut self, command: &str) {
         let words = Vec::from_iter(command.split(' '));
+        if let ["move" | "accept", service, _, node_id] = words[..] {
+            let key = self.nodes.iter().find(|(last, _)| id(**last) == node_id).unwrap().1.key.clone();
+            let home = Home::new(node_id.into(), key, self.revision + 1);
+            self.settings = self.settings.clone().with_home(service, &home);
+        }
         let scope = words.get(3).map_or(Scope::Cluster, |node_id| Scope::Node((*node_id).into()));
         let mut service = self.settings.service(&scope, words[1]);
-        service.run = Some(words[0] == "enable");
+        service.run = Some(words[0] != "disable");
         self.settings = self.settings.clone().with_service(&scope, words[1], &service).unwrap();
         self.revision += 1;
         self.send_settings().await;
@@ -130,13 +138,17 @@ impl Cluster {
         self.run(&format!("disable {service}")).await;
     }
 
+    async fn accept(&mut self, service: &str, last: u8) {
+        self.run(&format!("accept {service} --node {}", id(last))).await;
+    }
+
     /// Runs the commands that change the settings, of the only alarm in the cluster.
     async fn follow_alarm(&mut self) {
         let [text] = &self.alarms()[..] else { panic!("{:?}", self.alarms()) };
         for command in text.split('`').filter_map(|part| part.strip_prefix("orama service ")) {
             self.run(command).await;
         }
-        assert_eq!(self.alarms(), [""; 0]);
+        assert!(!self.alarms().contains(text), "{text}");
     }
 
     async fn send_settings(&mut self) {
@@ -188,6 +200,7 @@ impl Cluster {
             let decided = machine::decide(&node.record, &view, &[])
                 .or_else(|| machine::decide(&node.record, &view, &replies));
             node.record = decided.unwrap_or_else(|| node.record.clone());
+            node.facts.publish_serving_record(PUBLISHER, node.record.clone());
             node.facts.publish_serving(PUBLISHER, machine::destinations(&node.record, &view));
         }
     }
@@ -244,7 +257,7 @@ async fn an_updated_cluster_keeps_its_first_node_and_is_told_of_its_copies() {
     let told = format!("on {}, {}, {}; connections go only to {};", id(2), id(3), id(4), id(2));
     assert!(cluster.alarms()[0].contains(&told), "{:?}", cluster.alarms());
     cluster.follow_alarm().await;
-    assert_eq!((cluster.reached("db"), cluster.reached("web")), (vec![2], vec![2]));
+    assert_eq!((cluster.reached("db"), cluster.reached("web"), cluster.alarms()), (vec![2], vec![2], vec![]));
 }
 
 #[actix::test]
@@ -252,7 +265,7 @@ async fn neither_a_lower_address_nor_a_role_nor_a_wider_placement_moves_connecti
     let mut cluster = Cluster::of(&[2, 3]).await;
     cluster.join(1).await;
     assert_eq!(cluster.reached("web"), [2]);
-    cluster.place("db", &[3]).await;
+    cluster.accept("db", 3).await;
     cluster.run("enable db").await;
     assert_eq!((cluster.reached("db"), cluster.reached("web")), (vec![3], vec![3]));
     cluster.workers.insert(id(3));
@@ -291,24 +304,55 @@ async fn connections_are_closed_when_their_node_goes_until_the_owner_chooses_ano
 }
 
 #[actix::test]
-async fn a_node_that_missed_a_choice_refuses_until_it_has_asked() {
+async fn a_node_that_was_off_takes_the_home_from_the_settings_and_a_new_one_has_to_ask() {
     let mut cluster = Cluster::of(&[1, 2, 3]).await;
     cluster.node(1).is_off = true;
-    cluster.place("db", &[3]).await;
+    cluster.accept("db", 3).await;
     cluster.run("enable db").await;
     (1..=3).for_each(|last| cluster.node(last).is_off = last != 1);
-    cluster.send_settings().await;
-    assert_eq!(cluster.reached("db"), [0; 0]);
-    assert!(cluster.alarms()[0].contains("cannot ask a majority"));
+    cluster.join(4).await;
+    assert_eq!([1, 4].map(|last| cluster.reached_from(last, "db")), [[3], [3]]);
+    assert_eq!([1, 4].map(|last| cluster.reached_from(last, "uploads")), [vec![1], vec![]]);
+    assert!(cluster.alarms_of(&["uploads"]).concat().contains("cannot ask a majority"));
     cluster.node(2).is_off = false;
     cluster.decide();
-    assert_eq!(cluster.reached("web"), [3]);
+    assert_eq!((cluster.reached("web"), cluster.reached("uploads")), (vec![3], vec![1]));
+}
+
+#[actix::test]
+async fn a_placement_alone_never_sends_clients_to_another_copy() {
+    for service in ["db", "declared"] {
+        let mut cluster = Cluster::of(&[1, 2, 3]).await;
+        cluster.place(service, &[2]).await;
+        assert_eq!(cluster.reached(service), [0; 0]);
+        let step = format!("enable {service} --node {}", id(1));
+        assert!(cluster.alarms_of(&[service])[0].ends_with(&format!("`orama service {step}`")));
+        cluster.run(&step).await;
+        assert_eq!(cluster.reached(service), [1]);
+    }
+}
+
+#[actix::test]
+async fn a_declared_or_recorded_home_is_the_only_node_that_runs_its_service() {
+    let mut cluster = Cluster::of(&[2, 3]).await;
+    cluster.join(1).await;
+    let running = |cluster: &Cluster, service| {
+        Vec::from_iter(
+            cluster.nodes.iter().filter(|(_, it)| it.facts.runs_here(service)).map(|(last, _)| *last),
+        )
+    };
+    assert_eq!(["declared", "db"].map(|it| running(&cluster, it)), [vec![2], vec![1, 2, 3]]);
+    for service in ["declared", "db", "each"] {
+        cluster.accept(service, 3).await;
+    }
+    assert_eq!(["declared", "db", "each"].map(|it| running(&cluster, it)), [vec![3], vec![3], vec![1, 2, 3]]);
+    assert_eq!((cluster.reached("each"), cluster.alarms_of(&["declared", "each"])), (vec![], vec![]));
 }
 
 #[actix::test]
 async fn a_new_node_chooses_nothing_before_it_has_the_settings() {
     let mut cluster = Cluster::of(&[2, 3]).await;
-    cluster.place("db", &[3]).await;
+    cluster.accept("db", 3).await;
     cluster.add(1);
     cluster.decide();
     assert_eq!(cluster.reached_from(1, "db"), [0; 0]);
@@ -330,7 +374,7 @@ async fn a_service_beside_another_copy_is_named_and_one_beside_none_fails_over()
 #[actix::test]
 async fn placing_the_data_that_a_service_follows_does_not_move_its_own() {
     let mut cluster = Cluster::of(&[1, 2]).await;
-    cluster.place("db", &[2]).await;
+    cluster.accept("db", 2).await;
     assert_eq!(cluster.reached("uploads"), [1]);
     assert!(cluster.alarms_of(&["uploads"])[0].contains("separate copies"));
 }
@@ -339,7 +383,7 @@ async fn placing_the_data_that_a_service_follows_does_not_move_its_own() {
 async fn a_service_that_was_disabled_returns_to_the_data_that_was_chosen_meanwhile() {
     let mut cluster = Cluster::of(&[1, 2, 3]).await;
     cluster.run("disable web").await;
-    cluster.place("db", &[3]).await;
+    cluster.accept("db", 3).await;
     cluster.run("enable db").await;
     cluster.run("enable web").await;
     assert_eq!(cluster.reached("web"), [3]);
@@ -352,7 +396,7 @@ async fn a_service_that_cannot_be_turned_off_also_waits_for_the_owners_choice() 
     assert_eq!(cluster.reached("log"), [2]);
     cluster.leave(2);
     assert_eq!(cluster.reached("log"), [0; 0]);
-    let step = format!("enable log --node {}", id(1));
+    let step = format!("accept log --node {}", id(1));
     assert!(cluster.alarms_of(&["log"])[0].ends_with(&format!("run `orama service {step}`")));
     cluster.run(&step).await;
     assert_eq!((cluster.reached("log"), cluster.alarms_of(&["log"])), (vec![1], vec![]));
@@ -363,7 +407,7 @@ async fn the_departure_of_the_only_node_raises_an_alarm_and_turning_the_service_
     let mut cluster = Cluster::of(&[1, 2]).await;
     cluster.run("disable db").await;
     assert_eq!(cluster.alarms(), [""; 0]);
-    cluster.place("db", &[2]).await;
+    cluster.accept("db", 2).await;
     cluster.leave(2);
     assert!(cluster.alarms()[0].contains("db runs on no node"));
     cluster.follow_alarm().await;
@@ -372,9 +416,9 @@ async fn the_departure_of_the_only_node_raises_an_alarm_and_turning_the_service_
 
 #[actix::test]
 async fn a_lying_witness_changes_no_stored_choice_and_is_outvoted_at_a_new_node() {
-    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    let mut cluster = Cluster::of(&[2, 3]).await;
+    cluster.join(1).await;
     let liar = Holder { node_id: id(1), public_key: cluster.node(1).key.clone() };
-    cluster.place("db", &[2]).await;
     cluster.run("enable db").await;
     for (newcomer, revision) in [(4, cluster.revision), (5, u64::MAX)] {
         cluster.node(1).record =
@@ -462,9 +506,9 @@ async fn data_that_a_new_placement_leaves_behind_is_named_until_it_is_gone() {
     };
     assert_eq!(found(&cluster, 1), (true, Some(id(1)), String::new()));
     let reported = own_data(&cluster.nodes[&1].facts).unwrap();
-    assert_eq!(Vec::from_iter(reported.keys()), ["db", "log", "uploads"]);
+    assert_eq!(Vec::from_iter(reported.keys()), ["db", "declared", "each", "log", "uploads"]);
 
-    cluster.place("db", &[2]).await;
+    cluster.accept("db", 2).await;
     assert_eq!(found(&cluster, 1), (true, Some(id(2)), "left-db".into()));
     assert_eq!(found(&cluster, 2), (true, Some(id(2)), String::new()));
     assert_eq!(found(&cluster, 3), (false, Some(id(2)), String::new()));

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use orama_policy::State;
+
 use crate::facts::Facts;
 use crate::facts::placement::{Assignment, Holder};
 
@@ -24,13 +26,16 @@ pub(super) struct View {
 /// Where one service runs.
 pub(super) struct Spread {
     pub has_own_data: bool,
-    /// The services with unshared data that it comes after.
+    /// Whether each node's data is meant to be separate, so that a client must name the node.
+    pub is_per_node: bool,
+    /// The services with one copy of their data that it comes after.
     pub follows: Vec<String>,
     /// Whether it has no data of its own, and runs beside none that it follows. It then fails over.
     pub is_interchangeable: bool,
     /// The nodes that run it. Without data of its own, only those that also run what it follows.
     pub candidates: Vec<Holder>,
-    /// The candidate that the settings name as the only one. Membership alone never makes a node the only one.
+    /// The home in the owner's record. Without data of its own, the only candidate that the settings or the homes of
+    /// what it follows leave. Membership alone never makes a node the only one.
     pub chosen: Option<Holder>,
     pub assignment: Assignment,
     pub has_ports: bool,
@@ -48,7 +53,8 @@ fn data_of(facts: &Facts, service: &str) -> Vec<String> {
     while let Some(name) = waiting.pop() {
         let Some(policy) = facts.policy(&name).filter(|_| seen.insert(name.clone())) else { continue };
         waiting.extend(policy.after.iter().filter(|_| !policy.is_replicated()).cloned());
-        data.extend(policy.has_unshared_data().then_some(name));
+        let counts = policy.state() == State::OneCopy || (name == service && policy.has_unshared_data());
+        data.extend(counts.then_some(name));
     }
     data
 }
@@ -86,13 +92,24 @@ impl Spread {
             // A service that runs beside no copy can only reach one by the mesh name.
             if candidates.iter().any(is_beside) {
                 candidates.retain(is_beside);
-                named.extend(facts.assignment_of(owner).only);
+                named.extend(facts.home(owner).map(|home| BTreeSet::from([home.node])));
                 is_interchangeable = false;
             }
         }
         let only = named.into_iter().reduce(|one, other| &one & &other).filter(|named| named.len() == 1);
         let chosen = only.and_then(|only| candidates.iter().find(|it| only.contains(&it.node_id)).cloned());
+        let chosen = if has_own_data { facts.home(service).and(facts.holder(service)) } else { chosen };
+        let is_per_node = facts.policy(service).is_some_and(|policy| policy.state() == State::PerNode);
         let has_ports = facts.policy(service).is_some_and(|policy| !policy.client_ports().is_empty());
-        Self { has_own_data, follows, is_interchangeable, candidates, chosen, assignment, has_ports }
+        Self {
+            has_own_data,
+            is_per_node,
+            follows,
+            is_interchangeable,
+            candidates,
+            chosen,
+            assignment,
+            has_ports,
+        }
     }
 }

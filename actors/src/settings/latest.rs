@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use orama_config::settings::credentials::Values;
+use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Settings};
 use orama_protocol::statement::{Body as _, OwnerStatement};
 
@@ -18,6 +19,7 @@ pub(super) struct Latest {
     pub problems: Vec<String>,
     /// The credentials of each service. On a worker an entry is `None` until its values have been fetched.
     pub credentials: BTreeMap<String, Option<Values>>,
+    pub homes: BTreeMap<String, Home>,
 }
 
 impl Latest {
@@ -25,10 +27,17 @@ impl Latest {
 
     pub fn of(statement: Option<OwnerStatement>) -> Self {
         let Some(statement) = statement else { return Self::default() };
-        let ((settings, problems), credentials) = match Document::of(&statement) {
-            Ok(document) => (document.lenient(), document.credentials()),
-            Err(error) => ((Settings::default(), vec![describe(&error)]), BTreeMap::new()),
+        let ((settings, problems), credentials, homes) = match Document::of(&statement) {
+            Ok(document) => (document.lenient(), document.credentials(), document.homes()),
+            Err(error) => ((Settings::default(), vec![describe(&error)]), BTreeMap::new(), BTreeMap::new()),
         };
-        Self { sequence: statement.sequence, cluster: statement.cluster, settings, problems, credentials }
+        Self {
+            sequence: statement.sequence,
+            cluster: statement.cluster,
+            settings,
+            problems,
+            credentials,
+            homes,
+        }
     }
 }

@@ -97,6 +97,7 @@ impl Release {
             workers,
             assigned: named.iter().map(assign).collect(),
             retiring: BTreeSet::new(),
+            homes: latest.homes.clone(),
         }
     }
 

@@ -1,10 +1,11 @@
 //! The shared view that actors publish to: phase, identity, API token, alarms and running children. It
 //! outlives the actors, so one that is restarted after a panic resumes from it. Anyone may read a fact, but
-//! writing it takes the `Publisher` of its one writer. The only secrets here are token digests and the
-//! credentials from the settings.
+//! writing it takes the `Publisher` of its one writer. The only secrets here are token digests, the
+//! credentials from the settings and the key of the disk's stamps.
 
 mod alarms;
 mod clock;
+pub(crate) mod copies;
 mod decisions;
 mod direct_stop;
 #[cfg(test)]
@@ -78,6 +79,7 @@ struct Inner {
     runs: Mutex<BTreeMap<String, Run>>,
     refusals: RefusalBook,
     data_folders: tokio::sync::Mutex<()>,
+    copies: copies::Shared,
     tasks: orama_runtime::Tasks,
 }
 
@@ -190,6 +192,7 @@ impl Default for Facts {
             voters: Mutex::default(),
             runs: Mutex::default(),
             data_folders: tokio::sync::Mutex::default(),
+            copies: copies::Shared::default(),
             refusals: RefusalBook::new(tasks.clone()),
             tasks,
         }))
@@ -205,6 +208,16 @@ impl Facts {
     /// The lock that is held while a service's data folder is copied, replaced or moved.
     pub fn data_folders(&self) -> &tokio::sync::Mutex<()> {
         &self.0.data_folders
+    }
+
+    /// Fails once the node shuts down. Long work on the volume calls it often, since an open file would keep the
+    /// volume from closing.
+    pub fn check_running(&self) -> std::io::Result<()> {
+        let node = self.0.node.borrow();
+        match node.volume_ready && node.phase.may_run_services() {
+            true => Ok(()),
+            false => Err(std::io::Error::other(format!("the node is {}", node.phase.name()))),
+        }
     }
 
     /// Subscribes to changes. The API, for example, starts to listen once there are an identity and a token.
@@ -346,6 +359,9 @@ impl Facts {
             let run = runs.get(name).filter(|run| run.step.is_none());
             status.uptime_seconds = run.map(|run| orama_runtime::elapsed(run.since).as_secs());
             status.voters = lock(&self.0.voters).get(name).cloned().unwrap_or_default();
+            if let Some(why) = self.hold(name).filter(|_| run.is_none()) {
+                status.reason = why;
+            }
             status.refusals = self.0.refusals.total(name);
             status.revision = self.active(name).and_then(|active| active.revision);
         }

@@ -44,6 +44,7 @@ pub fn serve_node(
             .route(SETTINGS.path, web::get().to(settings))
             .route(PROFILE.path, web::get().to(profile))
             .configure(crate::secrets::routes)
+            .configure(crate::homes::routes)
             .route(READINESS.path, web::get().to(services))
             .route(SERVING.path, web::get().to(serving))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));

@@ -9,6 +9,7 @@ mod lineage;
 mod read;
 mod recovery;
 mod restore;
+mod revisions;
 mod source;
 mod takeover;
 
@@ -218,9 +219,9 @@ pub fn restore(args: &RestoreArgs, connection: &Connection, output: &Output) -> 
                 let text = files[DUMP_FILE].as_bytes();
                 let mut shared = None;
                 if args.new_cluster {
-                    let dump = takeover::parse(text)?;
-                    takeover::take_over(&dump, &Default::default(), &gateway, &wallet, output)?;
-                    shared = Some(takeover::without_first_secret(dump));
+                    let (mut dump, stage) = (takeover::parse(text)?, takeover::Stage::Staged);
+                    takeover::take_over((&dump, &Default::default()), stage, &gateway, &wallet, output)?;
+                    shared = Some(takeover::without_first_secret(&mut dump));
                 }
                 let text = shared.as_ref().map_or(text, |shared| shared);
                 how = format!(" ({})", restore::registry(&gateway, &wallet, text, args.new_cluster, output)?);

@@ -2,6 +2,7 @@
 //! anything is sent, and no secret is ever printed.
 
 mod history;
+pub mod homes;
 mod progress;
 pub mod services;
 mod warnings;
@@ -264,25 +265,26 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
 
 /// Gives the node `new` the settings of `old`. The caller has asked for confirmation. The labels' other members stay as
 /// the owner signed them: the gateway's own list could assign a service, and with it a secret, to any worker.
+/// `rehome` adds the homes that the new node gets.
 pub fn replace_node(
     gateway: &Gateway,
     [old, new]: [&str; 2],
     labels: &[String],
-    keeps_network: bool,
-    is_resumed: bool,
+    (keeps_network, is_resumed): (bool, bool),
+    rehome: impl Fn(Document, &ClusterStatements) -> Result<Document, Failure>,
     (wallet, opened): (&WalletArgs, &OnceCell<Wallet>),
     output: &Output,
 ) -> Result<(), Failure> {
     let state = statement::state_with_secrets(gateway)?;
-    let replaced = |before: Document| before.with_node_replaced(old, new, keeps_network);
-    let stored = document(&state)?;
-    warnings::unsigned_labels(&replaced(stored.clone()).lenient().0, new, labels, output);
+    let replaced = |before: Document| rehome(before.with_node_replaced(old, new, keeps_network), &state);
+    let (stored, wanted) = (document(&state)?, replaced(document(&state)?)?);
+    warnings::unsigned_labels(&wanted.lenient().0, new, labels, output);
     // An earlier run may have stored the settings, and then have seen their rollout fail.
     let may_be_unfinished = is_resumed && state.latest(Document::KIND).is_some();
-    if !may_be_unfinished && stored.changes(&replaced(stored.clone())).is_empty() {
+    if !may_be_unfinished && stored.changes(&wanted).is_empty() {
         return Ok(());
     }
-    let after = replaced(signed(&state)?);
+    let after = replaced(signed(&state)?)?;
     let args = ChangeArgs { dry_run: false, no_wait: false, consent: Consent::GIVEN, wallet: wallet.clone() };
     Proposal::exact(gateway.clone(), state, after, output)?.apply(&args, opened, output)
 }
@@ -345,6 +347,7 @@ impl Proposal {
     ) -> Result<Self, Failure> {
         let draft = draft(&state, &after)?;
         let before = document(&state)?;
+        homes::check(&gateway, &state, [&before, &after])?;
         let (changes, new) = (before.changes(&after), after.lenient().0);
         warnings::doubtful_values(&new, output);
         warnings::unknown_names(&new, &state, output);

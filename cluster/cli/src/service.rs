@@ -4,6 +4,7 @@
 mod approvals;
 mod aside;
 mod credential;
+mod home;
 mod inspect;
 mod ports;
 
@@ -89,6 +90,12 @@ pub enum ServiceCommand {
     Enable(Placement),
     /// Stops running a service on these nodes, and keeps its data.
     Disable(Placement),
+    /// Moves a service with its data to another node. It stops only while its last changes are copied.
+    ///
+    /// If the command is interrupted, run it again. The old node keeps its copy until you delete it.
+    Move(home::MoveArgs),
+    /// Lets a service continue with the data that one node has, even if that is old or empty, and gives up all other writes.
+    Accept(home::AcceptArgs),
     /// Sets a secret for a service's profile. A new value restarts the service one node at a time.
     #[command(after_help = EXIT_CODES)]
     Credential(credential::CredentialArgs),
@@ -174,6 +181,8 @@ pub fn run(command: ServiceCommand, connection: &Connection, output: &Output) ->
         }
         ServiceCommand::Enable(args) => place(&args, true, connection, output),
         ServiceCommand::Disable(args) => place(&args, false, connection, output),
+        ServiceCommand::Move(args) => home::move_to(&args, &connection.with_key()?, output),
+        ServiceCommand::Accept(args) => home::accept(&args, &connection.with_key()?, output),
         ServiceCommand::Credential(args) => credential::run(&args, connection, output),
         ServiceCommand::SetAside(args) => aside::run(&args, &connection.with_key()?, output),
         ServiceCommand::Sign(args) => approvals::sign(&args, output),

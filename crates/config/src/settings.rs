@@ -5,6 +5,7 @@
 pub mod backup;
 pub mod credentials;
 mod document;
+pub mod homes;
 mod loki;
 mod machine;
 pub mod quotas;

@@ -18,6 +18,7 @@ use crate::profiles::AGENT_PROFILE_PATH;
 use crate::recovery::{CLUSTER_SECRET_PATH, RECOVERY_KEY_PATH};
 use crate::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use crate::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
+use crate::service_data::AGENT_MOVE_PATH;
 use crate::signing::AGENT_SIGNING_PATH;
 use crate::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, PROGRESS_PATH};
 use crate::update::{AGENT_ROLLBACK_PATH, RELEASE_PORT};
@@ -152,6 +153,11 @@ pub const PROFILE: Route = peer("GET", "/profiles/{service}").limits(3, 1);
 pub const READINESS: Route = peer("GET", "/readiness").limits(2, 16);
 /// 256 services take 35 kB.
 pub const SERVING: Route = peer("GET", "/serving").limits(3, 64);
+/// A stamp names up to 256 services.
+pub const STAMP: Route = peer("POST", "/stamp")
+    .proof("the caller's mesh address; the caller verifies its own MAC on the reply")
+    .changes("the counter of the caller's disk")
+    .limits(2, 12);
 pub const GRANT: Route = peer("POST", "/grant")
     .proof("the caller's WireGuard key; it gets the secrets of its role, sealed to its volume")
     .changes("notes a proof that the caller has the current secrets")
@@ -179,6 +185,7 @@ pub const ALL: &[Route] = {
         PROFILE,
         READINESS,
         SERVING,
+        STAMP,
         GRANT,
         WAKE,
         CREDENTIALS,
@@ -223,6 +230,7 @@ pub const ALL: &[Route] = {
             .proof("encryption under the volume key")
             .changes("returns the key to the wallet, if too few guardians stay"),
         agent("POST", AGENT_FILES_PATH, Gateway).changes("reads or replaces a service's data folder"),
+        agent("POST", AGENT_MOVE_PATH, Gateway).changes("reads a service's data folder, or stages another"),
         agent("POST", WITNESS_PATH, Gateway).changes("extends the audit log's recorded head"),
         agent("POST", AGENT_KEY_CHECK_PATH, Gateway).changes("starts a check"),
         agent("POST", AGENT_SHARE_CHECK_PATH, Gateway).changes("starts a check, and a reshare after a loss"),

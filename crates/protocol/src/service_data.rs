@@ -3,7 +3,35 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::fleet::span;
 use crate::statement::Body;
+
+/// `POST` takes a [`MoveRequest`], and answers with frames.
+pub const MOVE_PATH: &str = "/v1/service/move";
+pub const AGENT_MOVE_PATH: &str = "/v1/agent/move";
+
+/// One pass of copying a service's data to another node. It changes no data that a service uses.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct MoveRequest {
+    pub service: String,
+    /// The id of the node that has the data.
+    pub from: String,
+    pub to: String,
+    /// For the last pass: the sequence number of the settings that stop the service. The next ones name the new home.
+    #[serde(default)]
+    pub frozen_by: Option<u64>,
+    /// Only delete what earlier passes have left on both nodes.
+    #[serde(default)]
+    pub discard: bool,
+}
+
+impl MoveRequest {
+    pub fn new(service: String, from: String, to: String) -> Self {
+        Self { service, from, to, frozen_by: None, discard: false }
+    }
+}
 
 /// What one node knows of a service that does not replicate its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -14,11 +42,26 @@ pub struct OwnData {
     pub has_copy: bool,
     /// The id of the node that takes the service's connections; null if they are closed.
     pub served_by: Option<String>,
+    /// The id of the node with the copy that counts, even if that node is down or gone. Null if this node does not know
+    /// it yet, or if each node has data of its own.
+    pub home: Option<String>,
+    /// The machine with that copy has left the cluster. A later one may have the same id.
+    pub is_home_gone: bool,
+    /// No other node runs the service, whatever the settings place there.
+    pub runs_only_at_home: bool,
+    /// The generation of the owner's record of the home, or 0 without one.
+    pub generation: u64,
+    /// Why this node does not start the service although it is placed here, and what to do.
+    pub held: Option<String>,
+    /// The owner's record names this node, and the data has not arrived yet.
+    pub awaits_data: bool,
+    /// The space that this node's copy took when it was last measured.
+    pub bytes: Option<u64>,
 }
 
 impl OwnData {
     pub fn new(has_copy: bool, served_by: Option<String>) -> Self {
-        Self { has_copy, served_by }
+        Self { has_copy, served_by, ..Self::default() }
     }
 }
 
@@ -28,16 +71,33 @@ impl OwnData {
 pub struct DataNode {
     pub service: String,
     pub node_id: String,
+    /// Null if the node does not answer.
+    #[serde(default)]
+    pub bytes: Option<u64>,
+    /// When the last backup of this copy began, in Unix seconds. Null if the gateway knows of none.
+    #[serde(default)]
+    pub backed_up_at: Option<i64>,
+    /// The same as an age, by the gateway's clock.
+    #[serde(default)]
+    pub backup_age_seconds: Option<u64>,
 }
 
 impl DataNode {
     pub fn new(service: String, node_id: String) -> Self {
-        Self { service, node_id }
+        Self { service, node_id, bytes: None, backed_up_at: None, backup_age_seconds: None }
     }
 
     /// Contains text from a node, which the caller must escape.
     pub fn line(&self) -> String {
-        format!("{} is down whenever {} is: its data is not replicated", self.service, self.node_id)
+        let size =
+            self.bytes.map_or("data".into(), |bytes| format!("{} MiB of data", bytes.div_ceil(1 << 20)));
+        let backup = self
+            .backup_age_seconds
+            .map_or("has no backup".into(), |age| format!("was backed up {} ago", span(age)));
+        format!(
+            "{} is down whenever {} is: its {size} is not replicated, and {backup}",
+            self.service, self.node_id
+        )
     }
 }
 

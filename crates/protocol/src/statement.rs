@@ -174,7 +174,7 @@ pub struct Revision {
     pub statement: OwnerStatement,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatements {
     /// What a new statement must name.
     pub cluster: String,

@@ -1,6 +1,9 @@
 //! Copies the data folder of a stopped service to a tar file, and replaces it with the content of one. This runs as
 //! root over names that the service chose, so it follows no symbolic link, and bounds depth, names and disk use.
 
+mod import;
+mod index;
+mod moves;
 mod pack;
 mod unpack;
 
@@ -20,6 +23,8 @@ use nix::sys::statvfs::fstatvfs;
 use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, syncfs, unlinkat};
 use sha2::{Digest as _, Sha256};
 
+pub use self::index::Digests;
+pub use self::moves::Move;
 use self::pack::Packer;
 use crate::sys;
 
@@ -122,15 +127,17 @@ impl Archive {
         remove_while(&other, go_on)?;
         DirBuilder::new().mode(0o700).create(&other)?;
         let top = open_folder(&other)?;
-        let tar = File::options().read(true).write(true).open(self.0.join(TAR))?;
-        // A tar file that begins with zeros reads as empty, so a partly consumed one must never be found again.
-        fs::remove_file(self.0.join(TAR)).and_then(|()| open_folder(&self.0)?.sync_all())?;
-        unpack::consume(tar, &top, owner, go_on)?;
+        unpack::consume(self.take()?, &top, owner, go_on)?;
         fchown(&top, owner.0, owner.1)?;
         syncfs(&top)?;
         go_on()?;
         renameat2(AT_FDCWD, &other, AT_FDCWD, data, RenameFlags::RENAME_EXCHANGE)?;
         Ok(syncfs(&top)?)
+    }
+
+    /// Returns the space that the files in a folder take. The service may be running.
+    pub fn space_used(data: &Path, go_on: GoOn<'_>) -> Result<u64> {
+        Self::footprint(data, go_on).map(|(bytes, _)| bytes)
     }
 
     pub fn discard(&self) -> Result<()> {
@@ -140,6 +147,13 @@ impl Archive {
     /// Like [`Self::discard`]. If `go_on` fails, the next call removes the rest.
     pub fn discard_while(&self, go_on: GoOn<'_>) -> Result<()> {
         remove_while(&self.0, go_on)
+    }
+
+    /// Opens the tar file, and removes its name. One that begins with zeros reads as empty, so a partly consumed one
+    /// must never be found again.
+    fn take(&self) -> Result<File> {
+        let tar = File::options().read(true).write(true).open(self.0.join(TAR))?;
+        fs::remove_file(self.0.join(TAR)).and_then(|()| open_folder(&self.0)?.sync_all()).map(|()| tar)
     }
 
     fn begin(&self) -> Result<File> {

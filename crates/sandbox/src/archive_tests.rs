@@ -9,11 +9,11 @@ use tar::{EntryType, Header};
 use super::*;
 
 #[path = "archive/tree_tests.rs"]
-mod trees;
+pub(super) mod trees;
 
-const ALWAYS: GoOn<'static> = &|| Ok(());
+pub(super) const ALWAYS: GoOn<'static> = &|| Ok(());
 
-fn place() -> (tempfile::TempDir, PathBuf, Archive) {
+pub(super) fn place() -> (tempfile::TempDir, PathBuf, Archive) {
     let root = tempfile::tempdir_in(fs::canonicalize("/dev/shm").unwrap()).unwrap();
     let (data, archive) = (root.path().join("data"), Archive(root.path().join("work")));
     fs::create_dir(&data).and_then(|()| fs::write(data.join("kept"), "old")).unwrap();

@@ -1,5 +1,5 @@
-//! The example `nginx`, placed on one of three nodes. Its only copy of data outlasts a join, a leave, the
-//! death of its node, a move and the loss of the cluster, and no client ever finds it empty.
+//! The example `nginx`, with its home on one of three nodes. Its data outlasts a move, a join, a restored disk, the
+//! death of its node, a leave and the loss of the cluster, and no client ever finds it empty.
 
 use std::fs;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -18,56 +18,74 @@ use crate::examples::kit;
 const SERVICES: [&str; 1] = ["nginx"];
 const FIRST: &str = "node-10.0.0.1";
 const SECOND: &str = "node-10.0.0.2";
+const THIRD: &str = "node-10.0.0.3";
 const REPLACEMENT: &str = "node-10.0.0.4";
 /// A document that every backup has. The writer never gets so far.
 const KEPT: u64 = 1_000_000;
 /// The pause between two reads of it.
 const PACE: Duration = Duration::from_millis(200);
+const ONE_COPY: &str = "state = \"one-copy\"\n";
 const KEY_FILE: &str = "\n[[file]]\npath = '${data}/key'\ntext = '${stable_secret}'\n";
 
 #[test]
 fn no_command_loses_the_only_copy_or_serves_an_empty_one() {
     let artifacts = Artifacts::from_environment().or_fail();
     let mut owned = two_nodes(&artifacts, "only-copy", 4);
-    change(&owned, &["enable", "nginx", "--node", SECOND]);
-    change(&owned, &["disable", "nginx"]);
-    wait_alarm(&owned, FIRST, "left-nginx", true);
-    joins_and_refusals_keep_every_write(&mut owned);
+    a_move_a_join_and_refusals_keep_every_write(&mut owned);
 
     let backups = ["second.tar", "replacement.tar"].map(|name| kit::path(owned.fleet.folder(), name));
     owned.with_wallet(&["backup", "init"]).or_fail();
     owned.orama::<Value>(&["backup", "create", "--output", &backups[0]]).or_fail();
+    let status = owned.printed(&["status", "--once"]);
+    assert!(status.contains("MiB of data is not replicated, and was backed up"), "{status}");
+    a_restored_disk_waits_for_the_owner(&mut owned);
     never_empty(&mut owned, |owned| replace(owned, &backups[0]));
-    never_empty(&mut owned, |owned| move_and_leave(owned, &backups[1]));
+    let revised = revise_the_profile(&owned);
+    owned.orama::<Value>(&["backup", "create", "--output", &backups[1]]).or_fail();
+    never_empty(&mut owned, |owned| move_and_leave(owned));
     let key = stable_secret(&mut owned, 0);
     owned.fleet.power_cut().or_fail();
     drop(owned);
 
-    // The new cluster has a node at the address of the first backup's part, and none at that of the second.
     let mut new = two_nodes(&artifacts, "only-copy-new", 3);
-    assert_ne!(stable_secret(&mut new, 1), key);
+    assert_ne!(stable_secret(&mut new, 0), key);
     for backup in backups {
         let listed = new.with_wallet(&["backup", "list", "--file", &backup]).or_fail();
         let cluster = listed["backups"][0]["cluster_id"].as_str().expect("an id");
         new.with_wallet(&["backup", "restore", "--yes", "--file", &backup, "--from-cluster", cluster])
             .or_fail();
-        kit::healthy(&new, SECOND, &SERVICES);
+        kit::healthy(&new, FIRST, &SERVICES);
         let (_orama, documents) = connect(&new);
         assert!(new.wait("an answer", || documents.has(KEPT)), "{backup}");
     }
-    assert!(!new.status(FIRST).or_fail().services.contains_key("nginx"));
-    assert_eq!(stable_secret(&mut new, 1), key);
+    assert_eq!(stable_secret(&mut new, 0), key);
+    new.wait("the revised profile", || {
+        let revision =
+            new.status(FIRST).map_err(|error| error.to_string())?.services["nginx"].revision.clone();
+        if revision == revised { Ok(()) } else { Err(format!("{revision:?}")) }
+    });
 
-    // The runbook's last steps keep the placement and the secret, and a worker gets that secret too.
+    // The runbook's last steps keep the home and the secret, and a worker gets that secret too.
     let settings = kit::path(new.fleet.folder(), "settings.toml");
-    fs::write(&settings, new.printed(&["config", "get"]) + "[update]\nchannel = 'beta'\n").or_fail();
+    fs::write(&settings, "[update]\nchannel = 'beta'\n").or_fail();
     new.with_wallet(&["config", "apply", &settings, "--yes"]).or_fail();
-    assert!(!new.status(FIRST).or_fail().services.contains_key("nginx"));
+    assert!(!new.status(SECOND).or_fail().services.contains_key("nginx"));
     let address = new.fleet.public_address(2).to_string();
     new.with_wallet(&["node", "enroll", "--worker", "--node-ip", &address]).or_fail();
-    change(&new, &["enable", "nginx", "--node", "node-10.0.0.3"]);
-    kit::healthy(&new, "node-10.0.0.3", &SERVICES);
+    never_empty(&mut new, |new| change(new, &["move", "nginx", "--to", THIRD]));
     assert_eq!(stable_secret(&mut new, 2), key);
+}
+
+/// Returns the revision, which has an argument that the release signers must approve.
+fn revise_the_profile(owned: &OwnedCluster) -> Option<String> {
+    let file = kit::path(owned.fleet.folder(), "revised.toml");
+    let text =
+        owned.printed(&["service", "profile", "nginx"]) + "\n[[file]]\npath = '${data}/more'\ntext = 'a'\n";
+    fs::write(&file, text).or_fail();
+    change(owned, &["apply", &file, "--approve"]);
+    let revision = owned.status(REPLACEMENT).or_fail().services["nginx"].revision.clone();
+    assert!(revision.is_some());
+    revision
 }
 
 fn stable_secret(owned: &mut OwnedCluster, machine: usize) -> String {
@@ -78,9 +96,11 @@ fn two_nodes(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
     let mut owned = OwnedCluster::prepare(artifacts, run, Image::Published, machines).or_fail();
     kit::unpack(owned.fleet.folder(), &SERVICES);
     let profile = owned.fleet.folder().join("nginx/nginx.toml");
-    fs::write(&profile, fs::read_to_string(&profile).or_fail() + KEY_FILE).or_fail();
+    let shipped = fs::read_to_string(&profile).or_fail().replace(ONE_COPY, "");
+    fs::write(&profile, [ONE_COPY, &shipped, KEY_FILE].concat()).or_fail();
     kit::boot(&mut owned, &artifacts.image(Image::Published).or_fail(), &SERVICES, machines.into());
-    kit::grow(&mut owned, 2, &SERVICES);
+    kit::healthy(&owned, FIRST, &SERVICES);
+    kit::grow(&mut owned, 2, &[]);
     owned
 }
 
@@ -106,19 +126,62 @@ fn assert_refused(owned: &OwnedCluster, command: &[&str], why: &str) {
     assert!(refused.message().contains(why), "{refused}");
 }
 
-fn joins_and_refusals_keep_every_write(owned: &mut OwnedCluster) {
+fn a_move_a_join_and_refusals_keep_every_write(owned: &mut OwnedCluster) {
     let (_orama, documents) = connect(owned);
     owned.wait("a document", || documents.write(KEPT));
     let writer = Writer::start(owned, "nginx", documents);
+    assert!(!owned.fleet.machine(1).inside().data("nginx").exists(), "it started beside its home");
+    assert_refused(owned, &["service", "enable", "nginx", "--node", SECOND], "its data is on node-10.0.0.1");
+    assert_refused(owned, &["service", "disable", "nginx", "--node", FIRST], "its data is on node-10.0.0.1");
+    move_to(owned, SECOND);
+    writer.continues_after(owned, "a move");
     owned.joins(2).or_fail();
     owned.lead_through(0..3);
     owned.wait_healthy(3);
     assert!(!owned.fleet.machine(2).inside().data("nginx").exists(), "it started on a node that joined");
     let status = owned.printed(&["status", "--once"]);
-    assert!(status.contains("nginx is down whenever node-10.0.0.2 is"), "{status}");
+    assert!(
+        status.contains("nginx is down whenever node-10.0.0.2 is") && status.contains("has no backup"),
+        "{status}"
+    );
     assert_refused(owned, &["node", "leave", SECOND], "has data of nginx that no other node has");
-    assert_refused(owned, &["node", "leave", FIRST], "has data of nginx that no other node has");
     writer.finish(owned);
+}
+
+/// Moves the service, and deletes the copy that its former home has set aside.
+fn move_to(owned: &OwnedCluster, node: &str) {
+    let moved = owned.with_wallet(&["service", "move", "nginx", "--to", node, "--yes"]).or_fail();
+    owned.told(&moved.to_string());
+    let [from, copy] = ["from", "copy"].map(|key| moved[key].as_str().expect("the former home and its copy"));
+    wait_alarm(owned, from, "aside-nginx", true);
+    change(owned, &["set-aside", "nginx", "--node", from, "--delete", copy]);
+    wait_alarm(owned, from, "aside-nginx", false);
+}
+
+/// The home returns from a snapshot that lacks a document. It must not answer until the owner gives that up.
+fn a_restored_disk_waits_for_the_owner(owned: &mut OwnedCluster) {
+    let ((_orama, documents), lost) = (connect(owned), KEPT + 1);
+    let snapshot = owned.fleet.machine(1).snapshot().or_fail();
+    owned.wait("a document", || documents.write(lost));
+    let stamps = owned.fleet.machine(0).inside().data("nginx").join("../../agent/stamps.json");
+    for _ in 0..2 {
+        let before = fs::read(&stamps).ok();
+        owned.wait("a later stamp", || (fs::read(&stamps).ok() != before).then_some(()).ok_or("the same"));
+    }
+    let machine = owned.fleet.machine(1);
+    machine.power_cut().or_fail();
+    machine.reflash(snapshot.path()).or_fail();
+    machine.power_on().or_fail();
+    crate::providers::unlock(owned, 1, SECOND);
+    wait_alarm(owned, SECOND, "home-nginx", true);
+    assert!(documents.has(lost).is_err());
+    assert_refused(owned, &["service", "move", "nginx", "--to", FIRST], "restored from a snapshot");
+    let backup = kit::path(owned.fleet.folder(), "rewound.tar");
+    assert!(owned.orama::<Value>(&["backup", "create", "--output", &backup]).is_err());
+    change(owned, &["accept", "nginx", "--node", SECOND]);
+    assert_eq!([KEPT, lost].map(|item| owned.wait("an answer", || documents.has(item))), [true, false]);
+    wait_alarm(owned, SECOND, "home-nginx", false);
+    owned.wait_healthy(3);
 }
 
 /// Reads a document while `steps` run. Its connections may be closed, but never lead to a copy that lacks it.
@@ -142,7 +205,7 @@ fn replace(owned: &mut OwnedCluster, backup: &str) {
     assert_refused(owned, &["node", "leave", SECOND], "has the data of nginx, and is locked or unreachable");
     let address = owned.fleet.public_address(3).to_string();
     let replace = ["node", "replace", SECOND, "--node-ip", &address];
-    assert_refused(owned, &replace, "cannot restore nginx, which only node-10.0.0.2 ran");
+    assert_refused(owned, &replace, "cannot restore nginx, whose data was on node-10.0.0.2");
     assert_eq!(owned.report().or_fail().nodes[1].node_id, SECOND);
     let printed = owned.printed_with_wallet(&[&replace[..], &["--backup-file", backup, "--yes"]].concat());
     owned.told(&printed);
@@ -151,17 +214,8 @@ fn replace(owned: &mut OwnedCluster, backup: &str) {
     owned.wait_healthy(3);
 }
 
-/// Follows docs/operate/own-data.md. The first node's copy is the empty one that it has left behind.
-fn move_and_leave(owned: &OwnedCluster, backup: &str) {
-    owned.orama::<Value>(&["backup", "create", "--output", backup]).or_fail();
-    let onto = ["--only", "nginx_10.0.0.4", "--onto", "10.0.0.1"];
-    owned.with_wallet(&[&["backup", "restore", "--yes", "--file", backup], &onto[..]].concat()).or_fail();
-    change(owned, &["enable", "nginx", "--node", FIRST]);
-    change(owned, &["disable", "nginx", "--node", REPLACEMENT]);
-    wait_alarm(owned, FIRST, "left-nginx", false);
-    wait_alarm(owned, REPLACEMENT, "left-nginx", true);
+fn move_and_leave(owned: &OwnedCluster) {
     assert_refused(owned, &["node", "leave", REPLACEMENT], "has data of nginx that no other node has");
-    change(owned, &["set-aside", "nginx", "--node", REPLACEMENT]);
-    wait_alarm(owned, REPLACEMENT, "left-nginx", false);
+    move_to(owned, FIRST);
     owned.with_wallet(&["node", "leave", REPLACEMENT, "--yes"]).or_fail();
 }

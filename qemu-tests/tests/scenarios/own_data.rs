@@ -1,5 +1,6 @@
-//! The unchanged examples `notes` and `postgres` on three nodes with all shipped services. Each node has a database
-//! of its own, and a client writes through every node's port 443 during everyday operations.
+//! The examples `notes` and `postgres` on three nodes with all shipped services, but without `state`, as released
+//! profiles are. Each node has a database of its own, and a client writes through every node's port 443 during
+//! everyday operations.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -31,12 +32,17 @@ fn every_acknowledged_note_stays_readable_through_reboots_a_backup_a_replacement
     let owned = &mut OwnedCluster::prepare(&artifacts, "own-data", Image::Published, 4).or_fail();
     let published = artifacts.image(Image::Published).or_fail();
     kit::unpack(owned.fleet.folder(), &SERVICES);
+    for (name, line, released) in
+        [("postgres", "state = \"one-copy\"", ""), ("notes", "\"postgres.orama.internal\"", "\"${wg_ip}\"")]
+    {
+        let profile = owned.fleet.folder().join(format!("{name}/{name}.toml"));
+        let text = fs::read_to_string(&profile).or_fail();
+        assert!(text.contains(line), "{text}");
+        fs::write(&profile, text.replace(line, released)).or_fail();
+    }
     kit::boot(owned, &published, &SERVICES, NODES + 1);
     kit::grow(owned, NODES, &SERVICES);
     only_one_copy_is_reached(owned, 0..NODES, [FIRST, SECOND]);
-    // The default serving node is the first. After this step it is the second, so a node that forgets its stored
-    // choice sends the client to the wrong copy.
-    choose_the_second_node_while_the_first_is_off(owned);
     let writer = Writer::start(owned, "notes", Documents::at_public_name(owned, 0..=NODES));
 
     for machine in 0..NODES {
@@ -57,7 +63,7 @@ fn every_acknowledged_note_stays_readable_through_reboots_a_backup_a_replacement
     owned.with_wallet(&["node", "replace", "node-10.0.0.3", "--node-ip", &address, "--yes"]).or_fail();
     owned.lead_through([0, 1, NODES]);
     owned.wait_healthy(NODES);
-    only_one_copy_is_reached(owned, [0, 1, NODES], [SECOND, FIRST]);
+    only_one_copy_is_reached(owned, [0, 1, NODES], [FIRST, SECOND]);
     writer.continues_after(owned, "a replacement");
 
     let _server = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
@@ -65,8 +71,14 @@ fn every_acknowledged_note_stays_readable_through_reboots_a_backup_a_replacement
     writer.continues_after(owned, "an update");
 
     follow_the_alarm(owned);
-    assert!(owned.fleet.machine(0).inside().data("postgres").join("db/PG_VERSION").exists());
+    let spare = owned.fleet.machine(1).inside().data("postgres");
+    assert!(spare.join("db/PG_VERSION").exists());
+    let moved = owned.with_wallet(&["service", "move", "postgres", "--to", SECOND, "--yes"]).or_fail();
+    owned.told(&moved.to_string());
+    let kept = moved["copy"].as_str().expect("a copy").replace("moved", "replaced");
+    assert!(spare.with_extension(kept).join("db/PG_VERSION").exists());
     writer.finish(owned);
+    a_former_home_that_returns_does_not_serve(owned);
 }
 
 /// The mesh name and `connect` lead to the serving node, unless `--node` names the other.
@@ -86,30 +98,24 @@ fn only_one_copy_is_reached(
             if ids == [serving] { Ok(()) } else { Err(format!("{ids:?}")) }
         });
     }
-    let item = if serving == FIRST { ON_THE_FIRST } else { ON_THE_FIRST + 1 };
-    owned.wait("a note", || Documents::at_public_name(owned, [1]).write(item));
+    owned.wait("a note", || Documents::at_public_name(owned, [1]).write(ON_THE_FIRST));
     for (flags, node_id, has_note) in [(&[][..], serving, true), (&["--node", other], other, false)] {
         let (_orama, printed) = kit::connect(owned, &[&["notes", "--listen", "0"], flags].concat());
         assert_eq!(printed["node_id"], node_id);
         let notes = Documents::notes(owned, vec![kit::listen(&printed)]);
-        assert_eq!(owned.wait("an answer", || notes.has(item)), has_note, "{flags:?}");
+        assert_eq!(owned.wait("an answer", || notes.has(ON_THE_FIRST)), has_note, "{flags:?}");
     }
 }
 
-/// The first node returns with a choice that is out of date, and must not answer from its copy.
-fn choose_the_second_node_while_the_first_is_off(owned: &mut OwnedCluster) {
-    owned.fleet.machine(0).power_cut().or_fail();
-    owned.wait_report("a leader", |report| report.degraded.is_none() && !report.nodes[0].reachable);
-    for command in
-        [&["enable", "postgres", "--node", SECOND][..], &["disable", "postgres"], &["enable", "postgres"]]
-    {
-        let late = owned.with_wallet(&[&["service"], command, &["--yes"]].concat()).unwrap_err();
-        assert!(late.message().contains("stored, but not every node has them"), "{late}");
-    }
-    owned.fleet.machine(0).power_on().or_fail();
-    unlock(owned, 0, FIRST);
-    assert!(!owned.wait("an answer", || Documents::at_public_name(owned, [0]).has(ON_THE_FIRST)));
-    owned.wait_healthy(NODES);
+/// The owner chooses a spare copy while the home is off. That node returns with settings that still name it.
+fn a_former_home_that_returns_does_not_serve(owned: &mut OwnedCluster) {
+    owned.fleet.machine(1).power_cut().or_fail();
+    owned.wait_report("a leader", |report| report.degraded.is_none() && !report.nodes[1].reachable);
+    owned.with_wallet(&["service", "accept", "postgres", "--node", "node-10.0.0.4", "--yes"]).or_fail();
+    owned.fleet.machine(1).power_on().or_fail();
+    unlock(owned, 1, SECOND);
+    assert!(!owned.wait("an answer", || Documents::at_public_name(owned, [1]).has(ON_THE_FIRST)));
+    assert!(!owned.status(SECOND).or_fail().services.contains_key("postgres"));
 }
 
 /// The client trusts both certificates meanwhile.
@@ -126,7 +132,7 @@ fn change_the_certificate(owned: &OwnedCluster) {
 /// Checks that `orama status` names the nodes with a copy, and that the commands in the alarm's text clear the alarm.
 fn follow_the_alarm(owned: &OwnedCluster) {
     let alarms = || {
-        let mut alarms = owned.status(SECOND).map_err(|error| error.to_string())?.named_alarms;
+        let mut alarms = owned.status(FIRST).map_err(|error| error.to_string())?.named_alarms;
         alarms.retain(|alarm| alarm.name.starts_with("copies-"));
         Ok::<_, String>(alarms)
     };
@@ -139,6 +145,6 @@ fn follow_the_alarm(owned: &OwnedCluster) {
         owned.with_wallet(&Vec::from_iter(command.split(' ').skip(1).chain(["--yes"]))).or_fail();
     }
     owned.wait("the end of the alarm", || alarms()?.pop().map_or(Ok(()), |alarm| Err(alarm.text)));
-    let refused = owned.orama::<Value>(&["connect", "postgres", "--node", FIRST]).unwrap_err();
+    let refused = owned.orama::<Value>(&["connect", "postgres", "--node", SECOND]).unwrap_err();
     assert!(refused.message().contains("do not place it on that node"), "{refused}");
 }

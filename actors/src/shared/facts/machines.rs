@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use orama_mesh::PublicKey;
+use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_wallet::invite::is_for_worker;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
 use super::Facts;
@@ -81,7 +82,13 @@ impl Facts {
     }
 
     /// Called before the volume is ready.
-    pub(crate) fn publish_wireguard_key(&self, _: Publisher<publisher::Unlock>, key: PublicKey) {
+    pub(crate) fn publish_wireguard_key(&self, unlock: Publisher<publisher::Unlock>, key: &PrivateKey) {
+        let derived = Sha256::new_with_prefix("orama disk stamps 1").chain_update(key.expose()).finalize();
+        **crate::supervise::lock(&self.0.copies.stamp_key) = derived.into();
+        self.publish_public_key(unlock, key.public());
+    }
+
+    pub(super) fn publish_public_key(&self, _: Publisher<publisher::Unlock>, key: PublicKey) {
         self.0.machines.send_modify(|machines| machines.own_key = Some(key.to_string()));
     }
 

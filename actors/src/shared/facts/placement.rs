@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use orama_config::settings::homes::Home;
 use orama_protocol::roles::GATEWAY;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +20,7 @@ pub(crate) struct Placement {
     pub assigned: BTreeMap<String, BTreeMap<String, BTreeSet<String>>>,
     /// Services that run here only until this node has left their groups.
     pub retiring: BTreeSet<String>,
+    pub homes: BTreeMap<String, Home>,
 }
 
 /// Where the settings place a service, whichever nodes are members.

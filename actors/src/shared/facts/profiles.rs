@@ -9,14 +9,15 @@ use std::sync::Arc;
 
 use orama_config::settings::credentials::Values;
 use orama_config::settings::services::mode_name;
-use orama_policy::Policy;
+use orama_policy::{Policy, State};
 use orama_protocol::profiles::{ProfileChange, ProfileInUse, ReleaseProfile};
 use orama_protocol::roles::NodeRole;
 use orama_protocol::trials::{PeerState, Trial, Turn};
 use tokio::sync::watch;
 
+use super::copies::Copies;
 use super::layered::Layered;
-use super::placement::{Assignment, Placement, ServingNodes};
+use super::placement::{Assignment, Holder, Placement, ServingNodes};
 use super::publisher::{self, Publisher};
 use super::{Facts, GATEWAY, Member, REGISTRY};
 use crate::lifecycle::machine::Phase;
@@ -24,7 +25,9 @@ use crate::lifecycle::machine::Phase;
 #[derive(Default)]
 pub struct Profiles {
     services: BTreeMap<String, Entry>,
-    placement: Placement,
+    pub(super) placement: Placement,
+    /// It is `None` if nothing looks after the copies, and then no service is held.
+    pub(super) copies: Option<Copies>,
     /// The sources of `placement.workers`.
     workers: Layered<BTreeSet<String>>,
     turns: BTreeMap<Trial, Turn>,
@@ -63,6 +66,32 @@ impl Active {
     }
 }
 
+impl Profiles {
+    /// Returns whether only the service's home runs it, whatever the settings place on other nodes.
+    fn runs_only_at_home(&self, service: &str) -> bool {
+        let policy = self.services.get(service).map(|entry| &entry.active.get().policy);
+        let has_record = self.placement.homes.contains_key(service);
+        policy.is_some_and(|it| it.state() == State::OneCopy && (has_record || it.declared_state().is_some()))
+            && self.placement.control_plane.contains_key(service)
+    }
+
+    fn home_id(&self, service: &str) -> Option<&String> {
+        let first = || Some(&self.serving_record.as_ref()?.services.get(service)?.node_id);
+        self.placement.homes.get(service).map(|home| &home.node).or_else(first)
+    }
+
+    /// Returns whether the service runs only at its home, and this node does not know which node that is.
+    pub(super) fn lacks_home(&self, service: &str) -> bool {
+        self.runs_only_at_home(service) && self.home_id(service).is_none()
+    }
+
+    fn runs_on(&self, node_id: &str, service: &str) -> bool {
+        let is_away =
+            self.runs_only_at_home(service) && self.home_id(service).is_some_and(|it| it != node_id);
+        !is_away && self.placement.runs_on(node_id, service)
+    }
+}
+
 impl Facts {
     /// Subscribes to changes of the services' profiles and of the placement.
     pub fn watch_profiles(&self) -> watch::Receiver<Profiles> {
@@ -79,14 +108,29 @@ impl Facts {
     }
 
     pub fn runs_on(&self, node_id: &str, service: &str) -> bool {
-        self.0.profiles.borrow().placement.runs_on(node_id, service)
+        self.0.profiles.borrow().runs_on(node_id, service)
+    }
+
+    pub(crate) fn runs_only_at_home(&self, service: &str) -> bool {
+        self.0.profiles.borrow().runs_only_at_home(service)
+    }
+
+    pub(crate) fn lacks_home(&self, service: &str) -> bool {
+        self.runs_here(service) && self.0.profiles.borrow().lacks_home(service)
+    }
+
+    /// Returns the machine whose copy of the service's data counts, even if it is gone.
+    pub(crate) fn holder(&self, service: &str) -> Option<Holder> {
+        self.policy(service).filter(|policy| policy.state() == State::OneCopy)?;
+        let recorded = self.home(service).map(|home| Holder { node_id: home.node, public_key: home.key });
+        recorded.or_else(|| self.0.profiles.borrow().serving_record.as_ref()?.services.get(service).cloned())
     }
 
     /// Returns whether a connection to the service that names no node may go to this one.
     pub fn serves(&self, node_id: &str, service: &str) -> bool {
         let profiles = self.0.profiles.borrow();
         let is_allowed = profiles.serving.get(service).is_none_or(|only| only.as_deref() == Some(node_id));
-        is_allowed && profiles.placement.runs_on(node_id, service)
+        is_allowed && profiles.runs_on(node_id, service)
     }
 
     /// Returns the one node that takes the connections to a service with unshared data.
@@ -120,8 +164,8 @@ impl Facts {
 
     pub(crate) fn publish_serving_record(&self, _: Publisher<publisher::Serving>, record: ServingNodes) {
         self.0.profiles.send_if_modified(|profiles| {
-            profiles.serving_record = Some(record);
-            false
+            let before = profiles.serving_record.replace(record);
+            before.as_ref().map(|it| &it.services) != profiles.serving_record.as_ref().map(|it| &it.services)
         });
     }
 
@@ -182,7 +226,7 @@ impl Facts {
         let profiles = self.0.profiles.borrow();
         let report = |(name, entry): (&String, &Entry)| {
             let mut in_use = ProfileInUse {
-                run: profiles.placement.runs_on(&node_id, name),
+                run: profiles.runs_on(&node_id, name),
                 mode: entry.active.get().mode().into(),
                 revision: entry.active.get().revision.clone(),
                 ..entry.progress.clone()

@@ -63,7 +63,7 @@ impl Facts {
     }
 
     pub fn set_wireguard_key(&self, key: PublicKey) {
-        self.publish_wireguard_key(Publisher::unchecked(), key);
+        self.publish_public_key(Publisher::unchecked(), key);
     }
 
     pub fn set_first(&self) {

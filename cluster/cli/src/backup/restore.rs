@@ -11,14 +11,14 @@ use orama_backup::{Digest, context, pins};
 use orama_protocol::backup::{
     CHALLENGE_TERM_CHARS, Dump, Part, REGISTRY_PART, RESTORE_BEGIN_PATH, RESTORE_CANCEL_PATH,
     RESTORE_PART_PATH, RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest,
-    UNPLACED_FILES_FORMAT, node_part, split_part,
+    node_part, split_part, unplaced,
 };
 use orama_protocol::statement::OwnerStatement;
 use serde_json::json;
 
 use super::read::Meter;
 use super::source::{ChoiceArgs, Chosen, is_cluster, unreadable};
-use super::takeover::{self, Inheritance};
+use super::takeover::{self, Inheritance, Stage};
 use crate::backup_client::{follow, refused, status};
 use crate::connection::Connection;
 use crate::consent::Consent;
@@ -48,6 +48,9 @@ pub struct RestoreArgs {
     /// Put the files of the one node that --only names onto the node with this mesh address. It need not run the service yet.
     #[arg(long, value_name = "ADDRESS", requires = "only")]
     onto: Option<Ipv4Addr>,
+    /// Only stage and check the backup, which also runs the services' import programs, and then discard it. No data changes.
+    #[arg(long)]
+    rehearse: bool,
     #[command(flatten)]
     consent: Consent,
 }
@@ -100,15 +103,34 @@ impl Stager<'_> {
     }
 }
 
-/// Signs the order, has `stage` send its parts, and switches. A new leader knows nothing of what was staged, so after
+/// A restore whose parts are all staged. No data has changed yet.
+pub(super) struct Staged<'a> {
+    gateway: &'a Gateway,
+    challenge: String,
+    output: &'a Output,
+}
+
+impl Staged<'_> {
+    pub(super) fn switch(self) -> Result<Restored, Failure> {
+        let request = SwitchRequest { challenge: self.challenge };
+        follow(self.gateway, (RESTORE_SWITCH_PATH, &request), DOING, self.output, |_| Ok(()))
+    }
+
+    fn discard(self) -> Result<(), Failure> {
+        let cancelled = self.gateway.post(RESTORE_CANCEL_PATH, &json!({}));
+        cancelled.map(drop).map_err(refused("cannot remove the staged data"))
+    }
+}
+
+/// Signs the order, and has `stage` send its parts. A new leader knows nothing of what was staged, so after
 /// a change of leader it starts over, once.
-pub(super) fn carry_out(
-    gateway: &Gateway,
+pub(super) fn stage_all<'a>(
+    gateway: &'a Gateway,
     wallet: &Wallet,
     (backup, from_other_cluster, parts): (&str, bool, Vec<Part>),
-    output: &Output,
+    output: &'a Output,
     mut stage: impl FnMut(&mut Stager<'_>, &Part) -> Result<(), Stop>,
-) -> Result<Restored, Failure> {
+) -> Result<Staged<'a>, Failure> {
     let mut order = Restore { backup: backup.into(), from_other_cluster, challenge: String::new(), parts };
     let mut may_restart = true;
     loop {
@@ -157,8 +179,7 @@ pub(super) fn carry_out(
         }
         return Err(failure);
     }
-    let request = SwitchRequest { challenge: order.challenge };
-    follow(gateway, (RESTORE_SWITCH_PATH, &request), DOING, output, |_| Ok(()))
+    Ok(Staged { gateway, challenge: order.challenge, output })
 }
 
 /// The gateway replaces an interrupted restore that was staging, and answers 503 until one that was switching ends.
@@ -208,7 +229,7 @@ pub fn registry(
     let send = |stager: &mut Stager<'_>, _: &Part| {
         stager.send(REGISTRY_PART, &format!("part={REGISTRY_PART}"), dump)
     };
-    let restored = carry_out(gateway, wallet, order, output, send)?;
+    let restored = stage_all(gateway, wallet, order, output, send)?.switch()?;
     Ok(text::printable(restored.get(REGISTRY_PART).map_or("", |how| how), 500))
 }
 
@@ -228,9 +249,9 @@ impl RestoreArgs {
                 format!("{DOING} {}: backup {} has no such part", text::printable(unknown, 64), manifest.id);
             return Err(Failure::new(Exit::NotFound, what).next(format!("choose from {}", names.join(", "))));
         }
-        if self.choice.is_latest() && !manifest.gaps.is_empty() {
-            let what =
-                format!("{DOING} the latest backup, {}: it lacks {}", manifest.id, manifest.gaps.join("; "));
+        let gaps = chosen.backup.summary().gaps;
+        if self.choice.is_latest() && !gaps.is_empty() {
+            let what = format!("{DOING} the latest backup, {}: it lacks {}", manifest.id, gaps.join("; "));
             return Err(Failure::new(Exit::Failed, text::printable(&what, 1000))
                 .next("name it, or a complete one from `orama backup list`"));
         }
@@ -263,7 +284,7 @@ impl RestoreArgs {
                 let profile =
                     state.nodes.get(&orama_protocol::node_id(node)).and_then(|it| it.profiles.get(service));
                 let is_unplaced = profile.is_some_and(|profile| !profile.run);
-                let format = if is_unplaced { UNPLACED_FILES_FORMAT } else { &part.format }.to_owned();
+                let format = if is_unplaced { unplaced(&part.format) } else { part.format.clone() };
                 Ok(vec![Part { name: node_part(service, node), format, ..part.clone() }])
             }
             (Some(_), _) => {
@@ -314,30 +335,39 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     let identity = chosen.identity()?;
     let registry = parts.iter().find(|part| from_other_cluster && part.name == REGISTRY_PART);
     let read = |part| takeover::parse(&chosen.read(&identity, part).map_err(unreadable(DOING))?);
-    let foreign = registry.map(read).transpose()?;
+    let mut foreign = registry.map(read).transpose()?;
     let inheritance = match foreign.as_ref().filter(|_| args.only.is_empty()) {
-        Some(dump) => Inheritance::of((&parts, &summary.gaps), dump, &gateway, output)?,
+        Some(dump) => Inheritance::of((&chosen, &parts), dump, &gateway, output)?,
         None => Inheritance::default(),
     };
     let mut targets = args.targets(&parts, &inheritance, &gateway)?;
     let consequences = targets.iter().map(|part| consequence(part, from_other_cluster));
     let consequences = Vec::from_iter(consequences.chain(inheritance.consequences()));
-    args.consent.ask(&format!("restoring {origin} as of {}: {}", summary.at, consequences.join("; ")))?;
+    if !args.rehearse {
+        let is_older = |part: &&Part| chosen.backup.part_time(part) < chosen.backup.manifest.at;
+        let older = parts.iter().filter(is_older).map(|part| {
+            let at = jiff::Timestamp::from_second(chosen.backup.part_time(part)).unwrap_or_default();
+            format!(" ({} as of {at})", part.name)
+        });
+        let at = summary.at.clone() + &String::from_iter(older);
+        args.consent.ask(&format!("restoring {origin} as of {at}: {}", consequences.join("; ")))?;
+    }
     summary
         .gaps
         .iter()
         .for_each(|gap| output.warning(&format!("the backup lacks {}", text::printable(gap, 200))));
 
-    // The settings come first, so that a service can start as soon as it has its data.
-    let mut shared = None;
-    if let Some(dump) = foreign {
-        takeover::take_over(&dump, &inheritance, &gateway, &chosen.wallet, output)?;
-        let dump = shared.insert(takeover::without_first_secret(dump));
+    let shared = foreign.as_mut().map(takeover::without_first_secret);
+    if let Some(dump) = &shared {
         targets.retain(|part| part.name != REGISTRY_PART);
         targets.push(registry_part(dump)?);
     }
-    let dump =
-        own_registry.then(|| chosen.read(&identity, &parts[0])).transpose().map_err(unreadable(DOING))?;
+    let take_over = |stage| match foreign.as_ref().filter(|_| !args.rehearse) {
+        Some(dump) => takeover::take_over((dump, &inheritance), stage, &gateway, &chosen.wallet, output),
+        None => Ok(false),
+    };
+    let dump = (own_registry && !args.rehearse).then(|| chosen.read(&identity, &parts[0]));
+    let dump = dump.transpose().map_err(unreadable(DOING))?;
     let restored = if dump.map_or(Ok(false), |dump| restore_unsigned(&gateway, &dump))? {
         Restored::from([(REGISTRY_PART.into(), ON_HOLD.into())])
     } else {
@@ -348,7 +378,32 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
             let stored = parts.iter().find(|part| args.onto.is_some() || inheritance.target(part) == *target);
             stager.part(&chosen, &identity, stored.expect("each target has its part"), &target.name)
         };
-        carry_out(&gateway, &chosen.wallet, (&summary.id, from_other_cluster, targets), output, stage)?
+        let (has_secrets, names) =
+            (take_over(Stage::Before(&parts))?, targets.iter().map(|it| it.name.clone()));
+        let (names, order) = (Vec::from_iter(names), (&*summary.id, from_other_cluster, targets));
+        let staged =
+            stage_all(&gateway, &chosen.wallet, order, output, stage).map_err(
+                |failure| match has_secrets {
+                    true => failure
+                        .and_then("the services that have an import program have got the backup's secrets"),
+                    false => failure,
+                },
+            )?;
+        if args.rehearse {
+            staged.discard()?;
+            let human =
+                format!("backup {} can be restored: {}; no data was changed", summary.id, names.join(", "));
+            output.answer(&json!({ "status": "rehearsed", "backup": summary.id, "staged": names }), &human);
+            return Ok(());
+        }
+        // From here on, a service whose home is recorded waits until its data has switched.
+        let resumes = |failure: Failure| {
+            failure.and_then("services may wait for their data until the restore succeeds")
+        };
+        match take_over(Stage::Staged).map_err(resumes)? {
+            true => staged.switch().map_err(resumes)?,
+            false => staged.switch()?,
+        }
     };
     let mut lines = vec![format!("restored backup {} into {}", summary.id, gateway.cluster())];
     lines.extend(restored.iter().map(|(name, how)| text::printable(&format!("  {name}: {how}"), 500)));

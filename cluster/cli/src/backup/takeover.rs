@@ -1,19 +1,24 @@
-//! Brings the services' credentials, stable secrets and placement from the backup of a lost cluster into the settings of a new one.
+//! Brings the services' credentials, stable secrets, homes and revised profiles from the backup of a lost cluster into
+//! the settings of a new one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use orama_config::settings::credentials::INHERITED;
-use orama_config::settings::services::Service;
-use orama_config::settings::{Document, Scope, Settings};
-use orama_policy::{Common, Policy};
-use orama_protocol::backup::{CREDENTIALS_TABLE, Dump, FIRST_SECRET_TABLE, Part, node_part, split_part};
+use orama_config::settings::{Document, Scope};
+use orama_policy::{Common, Policy, State};
+use orama_protocol::backup::{
+    CREDENTIALS_TABLE, Dump, EXPORT_FORMAT, FIRST_SECRET_TABLE, Part, node_part, split_part,
+};
 use orama_protocol::node_id;
 use orama_protocol::statement::{Body as _, ClusterStatements};
 use zeroize::Zeroizing;
 
 use super::recovery::cell;
-use crate::config::services::{holders, release_policies};
+use super::revisions::{Former, Revision};
+use super::source::Chosen;
+use crate::config::homes;
+use crate::config::services::holders;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
@@ -30,27 +35,38 @@ pub struct Inheritance {
     homes: BTreeMap<String, Ipv4Addr>,
     /// The services whose stable secret is replaced.
     stable_secrets: BTreeSet<String>,
+    /// Those of them that a profile uses.
+    used_secrets: BTreeSet<String>,
+    revisions: BTreeMap<String, Revision>,
+    /// The services that the settings cannot turn off.
+    pinned: BTreeSet<String>,
 }
 
 impl Inheritance {
     /// `dump` is the backup's registry.
     pub fn of(
-        (parts, gaps): (&[Part], &[String]),
+        (chosen, parts): (&Chosen, &[Part]),
         dump: &Dump,
         gateway: &Gateway,
         output: &Output,
     ) -> Result<Self, Failure> {
-        let state = statement::state(gateway)?;
-        let policies = policies(gateway, &state, output);
-        let mut homes = BTreeMap::new();
-        for (name, former) in only_copies(parts, gaps) {
+        let (state, wallet) = (statement::state(gateway)?, chosen.wallet.address()?);
+        let mut policies = homes::policies(gateway, &state, output);
+        let (mut homes, mut former_homes) = (BTreeMap::new(), BTreeMap::new());
+        for (name, former) in only_copies(parts, &chosen.backup.summary().gaps) {
             let running = holders(&state, name).into_iter().filter(|(_, profile)| profile.run);
             let running = Vec::from_iter(running.filter_map(|(id, _)| address_of(id)));
             let home = running.iter().find(|node| **node == former).or(running.iter().min());
-            if policies.iter().any(|policy| policy.name == name && policy.has_unshared_data()) {
+            if policies.iter().any(|policy| policy.name == name && policy.state() == State::OneCopy) {
                 homes.extend(home.map(|home| (name.to_owned(), *home)));
+                former_homes.insert(name.to_owned(), node_id(former));
             }
         }
+        let pinned = homes.keys().filter(|name| homes::is_pinned(name, &policies)).cloned().collect();
+        let current = (&config::document(&state)?, &state);
+        let revise = |former: Former| former.revisions(&former_homes, current, (gateway, wallet), output);
+        let revisions = Former::of(dump, &chosen.backup, wallet).map(revise).unwrap_or_default();
+        policies.extend(revisions.values().map(|revision| revision.policy().clone()));
         let (mut stable_secrets, used) = stable_secrets(parts, &policies);
         let named = printable(&Vec::from_iter(used.iter().map(String::as_str)).join(", "), 500);
         if first_secret(dump).is_none() {
@@ -73,7 +89,7 @@ impl Inheritance {
                     .next("start and update all nodes, and run `orama release finalize` first"));
             }
         }
-        Ok(Self { homes, stable_secrets })
+        Ok(Self { homes, stable_secrets, used_secrets: used, revisions, pinned })
     }
 
     /// Returns the part under the name that says where it goes.
@@ -87,20 +103,33 @@ impl Inheritance {
     pub fn consequences(&self) -> impl Iterator<Item = String> {
         let homes =
             self.homes.iter().map(|(service, home)| format!("{service} runs only on {}", node_id(*home)));
-        homes.chain(
+        let revisions = self.revisions.iter().map(|(service, revision)| revision.consequence(service));
+        homes.chain(revisions).chain(
             self.stable_secrets.iter().map(|service| format!("the stable secret of {service} is replaced")),
         )
     }
 
-    /// Turns each service off on all other nodes, since only then do its connections go to its home.
-    fn place(&self, mut document: Document, state: &ClusterStatements) -> Result<Document, Failure> {
-        for (name, home) in &self.homes {
-            let members = state.nodes.keys().chain(state.silent.keys());
-            for (scope, run) in placement(name, &node_id(*home), &document.lenient().0, members) {
-                let service = Service { run: Some(run), ..document.service(&scope, name) };
-                document = document.with_service(&scope, name, &service).map_err(|error| {
-                    Failure::new(Exit::Failed, format!("cannot restore the placement of {name}: {error}"))
-                })?;
+    /// Records each service's home, where it then waits for its data, and adds the revised profiles.
+    fn apply(
+        &self,
+        mut document: Document,
+        (gateway, state): (&Gateway, &ClusterStatements),
+        wallet: &Wallet,
+    ) -> Result<Document, Failure> {
+        for (name, revision) in &self.revisions {
+            let table = revision.table(document.service(&Scope::Cluster, name).run, wallet)?;
+            document = document.with_service(&Scope::Cluster, name, &table).map_err(|error| {
+                Failure::new(Exit::Failed, format!("cannot restore the profile of {name}: {error}"))
+            })?;
+        }
+        let has_records = !self.homes.is_empty() && config::older_node(gateway, state).is_none();
+        for (name, home) in self.homes.iter().map(|(name, home)| (name, node_id(*home))) {
+            if !self.pinned.contains(name) {
+                document = homes::placed_on(document, name, &[&home], state)?;
+            }
+            if has_records {
+                let generation = statement::position(state, Document::KIND)?.0;
+                document = document.with_home(name, &homes::record(gateway, &home, generation)?);
             }
         }
         Ok(document)
@@ -118,28 +147,6 @@ fn only_copies<'a>(parts: &'a [Part], gaps: &[String]) -> Vec<(&'a str, Ipv4Addr
             && !gaps.iter().any(|gap| gap.starts_with(&format!("{name}:")))
     };
     of_nodes.iter().copied().filter(is_only).collect()
-}
-
-/// Returns the values of `run` after which the settings name only `home`.
-fn placement<'a>(
-    name: &str,
-    home: &str,
-    settings: &Settings,
-    members: impl Iterator<Item = &'a String>,
-) -> Vec<(Scope, bool)> {
-    let others = members.filter(|id| *id != home && settings.assigns(id, name));
-    let own = [(Scope::Node(home.into()), true), (Scope::Cluster, false)];
-    own.into_iter().chain(others.map(|id| (Scope::Node(id.clone()), false))).collect()
-}
-
-/// Returns the profiles of the new cluster's releases. One that cannot be read does not stop the restore.
-fn policies(gateway: &Gateway, state: &ClusterStatements, output: &Output) -> Vec<Policy> {
-    let names = BTreeSet::from_iter(state.nodes.values().flat_map(|node| node.profiles.keys()));
-    let read = names.into_iter().flat_map(|name| release_policies(gateway, state, name));
-    let warn = |failure: Failure| {
-        output.warning(&format!("{}; its placement and stable secret may not be restored", failure.what()));
-    };
-    read.filter_map(|policy| policy.map_err(warn).ok()).collect()
 }
 
 /// Returns the services whose stable secret is inherited, and those of them that a profile uses. A revised profile may
@@ -162,29 +169,58 @@ pub fn parse(registry: &[u8]) -> Result<Dump, Failure> {
 }
 
 /// Returns what another cluster's gateway may see. The source of a backup may still be running with its first secret.
-pub fn without_first_secret(mut dump: Dump) -> Zeroizing<Vec<u8>> {
-    dump.tables.remove(FIRST_SECRET_TABLE);
-    Zeroizing::new(serde_json::to_vec(&dump).expect("a dump is JSON"))
+pub fn without_first_secret(dump: &mut Dump) -> Zeroizing<Vec<u8>> {
+    let secret = dump.tables.remove_entry(FIRST_SECRET_TABLE);
+    let text = Zeroizing::new(serde_json::to_vec(dump).expect("a dump is JSON"));
+    dump.tables.extend(secret);
+    text
 }
 
-/// A credential that the new cluster already has keeps its value.
+/// When a restore changes the settings.
+#[derive(Clone, Copy)]
+pub enum Stage<'a> {
+    /// Before these parts are staged, for the secrets that their import programs may need.
+    Before(&'a [Part]),
+    /// Once all parts are staged, for everything else.
+    Staged,
+}
+
+/// Returns whether the settings have changed. A credential that the new cluster already has keeps its value.
 pub fn take_over(
-    dump: &Dump,
-    inheritance: &Inheritance,
+    (dump, inheritance): (&Dump, &Inheritance),
+    stage: Stage<'_>,
     gateway: &Gateway,
     wallet: &Wallet,
     output: &Output,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     let failed = |why: &str| Failure::new(Exit::Failed, format!("cannot restore the credentials: {why}"));
+    let is_due = |service: &str| match stage {
+        Stage::Before(parts) => {
+            parts.iter().any(|it| it.format == EXPORT_FORMAT && split_part(&it.name).0 == service)
+        }
+        Stage::Staged => true,
+    };
+    let is_staged = matches!(stage, Stage::Staged);
+    let inherits = |name: &str| {
+        inheritance.stable_secrets.contains(name)
+            && is_due(name)
+            && (is_staged || inheritance.used_secrets.contains(name))
+    };
     let rows = dump.tables.get(CREDENTIALS_TABLE).map_or(&[][..], Vec::as_slice);
-    if rows.is_empty() && inheritance.consequences().next().is_none() {
-        return Ok(());
+    let has_imports =
+        matches!(stage, Stage::Before(parts) if parts.iter().any(|it| it.format == EXPORT_FORMAT));
+    if !(is_staged || has_imports) || (rows.is_empty() && inheritance.consequences().next().is_none()) {
+        return Ok(false);
     }
     let state = statement::state_with_secrets(gateway)?;
     let before = config::signed(&state)?;
-    let mut after = inheritance.place(before.clone(), &state)?;
+    let mut after = before.clone();
+    if is_staged {
+        after = inheritance.apply(after, (gateway, &state), wallet)?;
+        inheritance.consequences().for_each(|line| output.progress(&line));
+    }
     if let Some(first) = first_secret(dump).map(|first| Common::new(first, Vec::new())) {
-        for name in &inheritance.stable_secrets {
+        for name in inheritance.stable_secrets.iter().filter(|name| inherits(name)) {
             let set = after.with_credential(INHERITED, name, Some(&first.stable_secret_of(name)));
             after = set.map_err(|error| failed(&error.to_string()))?;
         }
@@ -195,8 +231,8 @@ pub fn take_over(
         };
         // A stable secret that the lost cluster had inherited itself takes the place of the derived one.
         let is_wanted = match service {
-            INHERITED => inheritance.stable_secrets.contains(name),
-            _ => !before.has_credential(service, name),
+            INHERITED => inherits(name),
+            _ => is_due(service) && !before.has_credential(service, name),
         };
         if is_wanted {
             after = after
@@ -205,15 +241,19 @@ pub fn take_over(
             output.progress(&format!("restoring the credential {name} of {service}"));
         }
     }
-    inheritance.consequences().for_each(|line| output.progress(&line));
     if before.changes(&after).is_empty() {
-        return Ok(());
+        return Ok(false);
     }
     let mut draft = config::draft(&state, &after)?;
     if let Some(owner) = statement::position(&state, Document::KIND)?.1 {
         draft = statement::signed(draft, wallet, &owner, Verifiers::Cluster(gateway), output)?;
     }
-    statement::send(gateway, &draft).map(drop)
+    statement::send(gateway, &draft)?;
+    // A node takes the data for the generation that it knows.
+    for (name, home) in after.homes().iter().filter(|(_, home)| home.generation == draft.sequence) {
+        homes::await_record(gateway, (name, &home.node), home.generation)?;
+    }
+    Ok(true)
 }
 
 #[cfg(test)]
@@ -251,17 +291,11 @@ mod tests {
         let text = format!(
             r#"{{"schema":1,"certificate":"","tables":{{"{FIRST_SECRET_TABLE}":[["hunter2"]],"a":[[1]]}}}}"#
         );
-        let dump = parse(text.as_bytes()).unwrap();
+        let mut dump = parse(text.as_bytes()).unwrap();
+        assert_eq!(
+            &without_first_secret(&mut dump)[..],
+            br#"{"schema":1,"certificate":"","tables":{"a":[[1]]}}"#
+        );
         assert_eq!(first_secret(&dump), Some("hunter2"));
-        assert_eq!(&without_first_secret(dump)[..], br#"{"schema":1,"certificate":"","tables":{"a":[[1]]}}"#);
-    }
-
-    #[test]
-    fn a_node_that_the_new_settings_name_beside_the_home_is_turned_off_too() {
-        let settings = Settings::parse("node.'node-10.0.0.3'.services.db.run = true").unwrap();
-        let members = [1, 2, 3].map(|last| format!("node-10.0.0.{last}"));
-        let node = |index: usize| Scope::Node(members[index].clone());
-        let expected = [(node(0), true), (Scope::Cluster, false), (node(2), false)];
-        assert_eq!(placement("db", &members[0], &settings, members.iter()), expected);
     }
 }

@@ -17,7 +17,7 @@ use orama_release::version;
 use serde_json::json;
 
 use self::data::{DataArgs, LostData};
-pub use self::data::{FindBackups, LastBackups};
+pub use self::data::{FindBackups, LastBackups, LostServices};
 use self::plan::{Plan, Start};
 use super::enroll::{self, Cluster};
 use super::genesis::GenesisArgs;
@@ -95,11 +95,12 @@ pub fn run(
     // A wrong password ends the command here, before anything is removed.
     let mut cluster = Cluster::connect(&enroll_args, connection, &opened)?;
     let old = &plan.node_id;
-    let lost_data = || LostData::of(old, (&args.data, find), (&args.wallet, &opened), (connection, &gateway));
+    let lost_data =
+        |new| LostData::of((old, new), (&args.data, find), (&args.wallet, &opened), (connection, &gateway));
     match question {
         Some(question) => {
             // Without quorum, the settings cannot be read before the removal.
-            let losses = if args.at.is_empty() { lost_data()?.consequences() } else { Vec::new() };
+            let losses = if args.at.is_empty() { lost_data(None)?.consequences() } else { Vec::new() };
             if gateway.is_of_nodes() {
                 output.progress(&format!("{old} is removed first"));
                 leave::preview::show(old, &gateway, output);
@@ -121,12 +122,13 @@ pub fn run(
         output.warning(&warning);
     }
     // It is looked up again, since the owner may have placed a service elsewhere meanwhile.
-    let lost = lost_data().map_err(resumes)?;
+    let lost = lost_data(Some(&new)).map_err(resumes)?;
     if (is_resumed || !args.at.is_empty()) && !lost.consequences().is_empty() {
         args.consent.ask(&lost.consequences().join("; ")).map_err(resumes)?;
     }
+    lost.consequences().iter().for_each(|line| step.progress(line));
+    take_over(args, (&plan, &lost), (&new, is_resumed), &opened, &gateway, &step).map_err(resumes)?;
     lost.bring_to(&new, (&args.wallet, &opened), &gateway, &step).map_err(resumes)?;
-    take_over(args, &plan, (&new, is_resumed), &opened, &gateway, &step).map_err(resumes)?;
     let json = json!({
         "status": "replaced", "node_id": new, "replaced": old, "name": plan.name, "labels": plan.labels,
         "worker": plan.worker,
@@ -224,7 +226,7 @@ fn question(args: &ReplaceArgs, old: &NodeReport, successor: Option<&NodeReport>
 
 fn take_over(
     args: &ReplaceArgs,
-    plan: &Plan,
+    (plan, lost): (&Plan, &LostData),
     (new, is_resumed): (&str, bool),
     opened: &OnceCell<Wallet>,
     gateway: &Gateway,
@@ -243,8 +245,8 @@ fn take_over(
         gateway,
         [&plan.node_id, new],
         &plan.labels,
-        is_same_address,
-        is_resumed,
+        (is_same_address, is_resumed),
+        |document, state| lost.rehome(document, new, (gateway, state), output),
         (&args.wallet, opened),
         output,
     )

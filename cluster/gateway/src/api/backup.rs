@@ -7,7 +7,7 @@ use orama_protocol::agent::CommandResponse;
 use orama_protocol::backup::{BackupRequest, DUMP_LIMIT_BYTES, Dump, RESTORED_BEFORE};
 use orama_protocol::errors::ErrorCode;
 
-pub use self::jobs::{PartQuery, begin, cancel, create, list, stage, status, switch};
+pub use self::jobs::{PartQuery, begin, cancel, create, list, relay, stage, status, switch};
 use super::once::Once;
 use super::{ApiError, request};
 use crate::clients::sql::SqlError;

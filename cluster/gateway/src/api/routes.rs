@@ -33,6 +33,7 @@ use orama_protocol::replicas::{
 };
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
 use orama_protocol::rotate::{ROTATION_PATH, RotationReply, RotationRequest};
+use orama_protocol::service_data::{MOVE_PATH, MoveRequest};
 use orama_protocol::services::{
     CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest, Delivered,
 };
@@ -209,7 +210,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Accept a restored registry although the nodes report other members
     POST RESUME_PATH, OWN, backup::resume(Object) -> [CommandResponse];
     /// Get the state of backups and restores
-    GET BACKUP_STATUS_PATH, READ, backup::status() -> [BackupStatus];
+    GET BACKUP_STATUS_PATH, READ, backup::status() -> [BackupStatusWithServices];
     /// List the backups in the bucket
     GET BACKUP_LIST_PATH, READ, backup::list() -> [BackupList];
     /// Back up the registry and all services, to the bucket or into the response
@@ -222,6 +223,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     POST RESTORE_SWITCH_PATH, OWN, backup::switch(SwitchRequest) -> [] "application/octet-stream";
     /// Cancel a restore and remove its staged data
     POST RESTORE_CANCEL_PATH, OWN, backup::cancel(Object) -> [CommandResponse];
+    /// Copy a service's data to another node, ahead of the settings that move it there
+    POST MOVE_PATH, OWN, backup::relay(MoveRequest) -> [] "application/octet-stream";
     /// Choose the key that the gateway's backups are sealed to
     POST SEALING_KEY_PATH, OWN, sealing_key::set(SealingKeyChoice) -> [SealingKeyChoice];
     /// Store an owner's statement, such as settings, and send it to every node

@@ -46,11 +46,16 @@ pub(crate) async fn agent_with_trials(
 }
 
 /// Bounds the number and the names of the services, since the node may be compromised.
-pub(crate) fn data_nodes(own_data: BTreeMap<String, OwnData>) -> Vec<DataNode> {
-    const SERVICES_MAX: usize = 64;
-    let services =
-        own_data.into_iter().filter(|(name, _)| orama_backup::is_part_name(name)).take(SERVICES_MAX);
-    services.filter_map(|(name, data)| Some(DataNode::new(name, data.served_by?))).collect()
+pub(crate) fn data_nodes(node_id: &str, own_data: BTreeMap<String, OwnData>) -> Vec<DataNode> {
+    let services = own_data.into_iter().filter(|(name, _)| orama_backup::is_part_name(name)).take(ITEMS);
+    let node = |(name, data): (String, OwnData)| {
+        // A copy without a home is one of several that are meant to be separate.
+        let own = (data.has_copy && data.home.is_none()).then(|| node_id.to_owned());
+        let mut node = DataNode::new(name, data.served_by.or(own)?);
+        node.bytes = data.bytes.filter(|_| node.node_id == node_id);
+        Some(node)
+    };
+    services.filter_map(node).collect()
 }
 
 /// With all WireGuard peers.

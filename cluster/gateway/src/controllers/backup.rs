@@ -4,7 +4,9 @@
 mod export;
 mod job;
 mod jobs;
+mod moves;
 mod pins;
+mod recovery;
 mod restore;
 mod schedule;
 mod services;
@@ -21,6 +23,7 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 pub use self::jobs::{BackupJobs, IDLE_LIMIT};
+pub use self::moves::relay_move;
 use super::Wake;
 use super::certificates::{Identity, tls};
 use super::rotation::Epochs;
@@ -76,8 +79,18 @@ impl Backups {
         self.registry.dump(self.certificate())
     }
 
-    /// None: no owner is known. Blocks.
+    /// A backup that the owner takes away. None: no owner is known. Blocks.
     pub fn make(&self) -> Result<Option<Backup>, SqlError> {
+        let files = recovery::current(&self.registry)?;
+        let Some(backup) = self.seal()? else { return Ok(None) };
+        // A registry that takes no writes must still be backed up.
+        if let Err(error) = recovery::note_saved(&self.registry, &files) {
+            tracing::warn!(%error, "cannot record the recovery files of a backup");
+        }
+        Ok(Some(backup))
+    }
+
+    fn seal(&self) -> Result<Option<Backup>, SqlError> {
         let Some(owner) = self.registry.recipient(self.config.owner)? else { return Ok(None) };
         let dump = serde_json::to_string(&self.dump()?).map_err(failed)?;
         let mut files = Files::from([(DUMP_FILE.into(), dump.into())]);
@@ -100,7 +113,7 @@ impl Backups {
         let backup = match self.registry.update_backup()? {
             Some((of, backup)) if of == release.sha256 => backup,
             Some(_) | None => {
-                let Some(backup) = self.make()? else { return Ok(()) };
+                let Some(backup) = self.seal()? else { return Ok(()) };
                 self.registry.set_update_backup(&release.sha256, &backup)?;
                 backup
             }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use orama_protocol::age::ReportWithAges;
 use orama_protocol::agent::HealthReport;
+use orama_protocol::backup::node_part;
 use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::service_data::DataNode;
@@ -132,6 +133,7 @@ impl Fleet {
             uncopied,
             workers,
             checkpoint_alarm,
+            backup_times,
         } = self.store(|this| Read::all(&this.registry, &this.reads, &this.last_seen)).await?;
 
         let known: Vec<String> = nodes.iter().map(|node| node.node_id.clone()).collect();
@@ -239,8 +241,17 @@ impl Fleet {
         }
         let dates = answers.iter().filter_map(|(it, _)| Some((it.report.version.as_str(), it.source_date?)));
         let mut reply = ReportWithAges::new(report, dates, u64::try_from(now()).unwrap_or(0));
-        let data_nodes = BTreeSet::from_iter(answers.iter().flat_map(|(answer, _)| &answer.data_nodes));
-        reply.data_nodes = data_nodes.into_iter().filter(|it| known.contains(&it.node_id)).cloned().collect();
+        // Of the reports of one copy, the one with its size is sorted last and stays.
+        let reported = BTreeSet::from_iter(answers.iter().flat_map(|(answer, _)| &answer.data_nodes));
+        let copies =
+            BTreeMap::from_iter(reported.into_iter().map(|it| ((&it.service, &it.node_id), it.clone())));
+        let with_backup = |mut copy: DataNode| {
+            let node = nodes.iter().find(|node| node.node_id == copy.node_id)?;
+            copy.backed_up_at = backup_times.get(&node_part(&copy.service, node.wg_ip)).copied();
+            copy.backup_age_seconds = copy.backed_up_at.map(|at| u64::try_from(now() - at).unwrap_or(0));
+            Some(copy)
+        };
+        reply.data_nodes = copies.into_values().filter_map(with_backup).collect();
         Ok(reply)
     }
 
@@ -302,7 +313,7 @@ impl Fleet {
                 }
                 let confirms = enrolling && past;
                 let (custody, data_nodes) =
-                    (status.custody, status::data_nodes(own_data.unwrap_or_default()));
+                    (status.custody, status::data_nodes(&node.node_id, own_data.unwrap_or_default()));
                 Answer { report, gives_shares, custody, groups, confirms, source_date, data_nodes }
             }
         }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::credentials::{self, Values};
+use super::homes::{self, Home};
 use super::services::Service;
 use super::{LokiLogin, Settings, backup, loki, machine};
 use crate::review::Review;
@@ -28,7 +29,7 @@ const SERVICES: &str = "services";
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Document {
-    public: Table,
+    pub(super) public: Table,
     /// By dotted key, as in a [`Change`].
     #[serde(skip)]
     secrets: BTreeMap<String, Redacted>,
@@ -108,7 +109,13 @@ impl Document {
                 "remove [{MEMBERS}]: use `orama node label` instead"
             )));
         }
+        if file.contains_key(homes::TABLE) {
+            let next = "use `orama service move` instead";
+            return Err(SettingsError::Invalid(format!("remove [{}]: {next}", homes::TABLE)));
+        }
         let Some((group, name)) = scope.path() else {
+            let homes = current.public.get(homes::TABLE).map(|it| (homes::TABLE.to_owned(), it.clone()));
+            let file = file.into_iter().chain(homes).collect();
             return Self::validate(credentials::merge(&current.public, file), current);
         };
         let mut public = current.public.clone();
@@ -129,7 +136,21 @@ impl Document {
             }
         };
         public.remove(MEMBERS);
+        public.remove(homes::TABLE);
         Self { public, secrets: BTreeMap::new() }
+    }
+
+    /// The recorded homes, by service. [`Self::lenient`] reports a table that cannot be read.
+    pub fn homes(&self) -> BTreeMap<String, Home> {
+        homes::read(&self.public).unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn with_home(mut self, service: &str, home: &Home) -> Self {
+        let mut homes = self.homes();
+        homes.insert(service.into(), home.clone());
+        self.public.insert(homes::TABLE.into(), Value::try_from(homes).expect("homes are TOML"));
+        self
     }
 
     /// `[services.NAME]` of one part, without the layers below it.
@@ -146,7 +167,9 @@ impl Document {
         services.remove(name);
         services.extend((!table.is_empty()).then(|| (name.to_owned(), Value::Table(table))));
         part.extend((!services.is_empty()).then(|| (SERVICES.to_owned(), Value::Table(services))));
-        Self::parse_part(&part.to_string(), self, scope)
+        let mut changed = Self::parse_part(&part.to_string(), self, scope)?;
+        changed.public.extend(self.public.get(MEMBERS).map(|members| (MEMBERS.to_owned(), members.clone())));
+        Ok(changed)
     }
 
     /// Sets one credential, or removes it.
@@ -305,6 +328,7 @@ impl Document {
             .get(credentials::TABLE)
             .map_or(Ok(()), credentials::check)
             .map_err(SettingsError::Invalid)?;
+        homes::read(&self.public).map_err(|error| SettingsError::Invalid(one_line(&error)))?;
         let is_empty = |(key, value): &(&String, &Redacted)| {
             key.starts_with(credentials::TABLE) && value.expose().is_empty()
         };
@@ -317,6 +341,8 @@ impl Document {
     /// For stored settings, which a newer release may have written: skips unknown keys and invalid tables, and names them.
     pub fn lenient(&self) -> (Settings, Vec<String>) {
         let (mut usable, mut problems) = (Table::new(), Vec::new());
+        problems
+            .extend(homes::read(&self.public).err().map(|it| format!("ignoring [home]: {}", one_line(&it))));
         for section in self.filled() {
             let name = section.0.clone();
             let mut section = Table::from_iter([section]);
@@ -369,6 +395,7 @@ impl Document {
     fn filled(&self) -> Table {
         let mut filled = self.public.clone();
         filled.remove(credentials::TABLE);
+        filled.remove(homes::TABLE);
         for (path, value) in secret_values("", &mut filled) {
             if let Some(secret) = self.secrets.get(&path) {
                 *value = secret.expose().into();

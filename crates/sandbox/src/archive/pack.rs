@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, openat, readlinkat};
-use nix::sys::stat::{FileStat, Mode, fstatat};
+use nix::sys::stat::{FileStat, Mode, fstat, fstatat};
 use nix::unistd::{Whence, lseek};
 use tar::{Builder, EntryType, GnuExtSparseHeader, GnuSparseHeader, Header};
 
+use super::index::{Index, has_changed};
 use super::{DEPTH_MAX, EXTENTS_MAX, PATH_LIMIT_BYTES, RECORD_BYTES, at, for_each_name, invalid};
 use crate::sys;
 
@@ -23,8 +24,12 @@ const LINK_BYTES: usize = 96;
 /// GNU tar's name for an entry that holds the name of the next one.
 const LONG_NAME: &[u8] = b"././@LongLink";
 
-pub(super) struct Packer<W: Write> {
+pub(super) struct Packer<'a, W: Write> {
     tar: Builder<W>,
+    /// For a move: what the target has. A file's entry then holds only what differs, and its inode as its gid.
+    index: Option<Index<'a>>,
+    /// Whether the service may be running. Only regular files are then packed, as far as they can be read.
+    is_live: bool,
     /// Whether hard links, holes and pipes are kept.
     is_exact: bool,
     /// The first name of each inode that has several.
@@ -32,9 +37,14 @@ pub(super) struct Packer<W: Write> {
     links_bytes: usize,
 }
 
-impl<W: Write> Packer<W> {
+impl<'a, W: Write> Packer<'a, W> {
     pub fn new(output: W, is_exact: bool) -> Self {
-        Self { tar: Builder::new(output), is_exact, links: HashMap::new(), links_bytes: 0 }
+        let (tar, links) = (Builder::new(output), HashMap::new());
+        Self { tar, index: None, is_live: false, is_exact, links, links_bytes: 0 }
+    }
+
+    pub fn of_changes(output: W, index: Index<'a>, is_live: bool) -> Self {
+        Self { index: Some(index), is_live, ..Self::new(output, true) }
     }
 
     pub fn pack(mut self, top: &File) -> Result<()> {
@@ -49,31 +59,34 @@ impl<W: Write> Packer<W> {
                 let why = format!("a path has more than {DEPTH_MAX} names or {} bytes", PATH_LIMIT_BYTES - 1);
                 return Err(invalid(&why));
             }
-            let status = fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
-            let header = |kind| header(&status, kind);
-            match status.st_mode & libc::S_IFMT {
-                libc::S_IFDIR => {
-                    self.add_header(header(EntryType::Directory), &path, None)?;
-                    self.add_folder(&sys::open_dir_at(folder.as_fd(), name)?.into(), &path, depth + 1)
-                }
-                libc::S_IFLNK => self.add_header(
-                    header(EntryType::Symlink),
-                    &path,
-                    Some(readlinkat(folder, name)?.as_ref()),
-                ),
-                libc::S_IFIFO if self.is_exact => self.add_header(header(EntryType::Fifo), &path, None),
-                libc::S_IFREG => match self.earlier_name(&status, &path) {
-                    Some(first) => self.add_header(header(EntryType::Link), &path, Some(&first)),
-                    None => {
-                        let flags =
-                            OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
-                        let file = File::from(openat(folder, name, flags, Mode::empty())?);
-                        self.add_file(header(EntryType::Regular), &path, &file, status.st_size as u64)
-                    }
-                },
-                _ => Ok(()),
+            match self.add_entry(folder, name, &path, depth) {
+                Err(error) if self.is_live && has_changed(&error) => Ok(()),
+                added => added,
             }
         })
+    }
+
+    fn add_entry(&mut self, folder: &File, name: &Path, path: &Path, depth: usize) -> Result<()> {
+        let status = fstatat(folder, name, AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        let header = |kind| header(&status, kind);
+        match status.st_mode & libc::S_IFMT {
+            libc::S_IFDIR => {
+                self.add_header(header(EntryType::Directory), path, None)?;
+                self.add_folder(&sys::open_dir_at(folder.as_fd(), name)?.into(), path, depth + 1)
+            }
+            libc::S_IFLNK if !self.is_live => {
+                self.add_header(header(EntryType::Symlink), path, Some(readlinkat(folder, name)?.as_ref()))
+            }
+            libc::S_IFIFO if self.is_exact => self.add_header(header(EntryType::Fifo), path, None),
+            libc::S_IFREG => match self.earlier_name(&status, path) {
+                Some(first) => self.add_header(header(EntryType::Link), path, Some(&first)),
+                None => {
+                    let flags = OFlag::O_RDONLY | OFlag::O_NOFOLLOW | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
+                    self.add_file(path, &openat(folder, name, flags, Mode::empty())?.into())
+                }
+            },
+            _ => Ok(()),
+        }
     }
 
     /// Writes the records that precede an entry's content. The crate's own methods would refuse some long names that
@@ -115,8 +128,19 @@ impl<W: Write> Packer<W> {
         first
     }
 
-    fn add_file(&mut self, mut header: Header, path: &Path, mut file: &File, size: u64) -> Result<()> {
-        let mut extents = if self.is_exact { extents(file, size)? } else { Vec::from_iter(Some(0..size)) };
+    fn add_file(&mut self, path: &Path, mut file: &File) -> Result<()> {
+        // A running service may have put something else under the name.
+        let status = Some(fstat(file)?).filter(|status| status.st_mode & libc::S_IFMT == libc::S_IFREG);
+        let status = status.ok_or(std::io::ErrorKind::NotFound)?;
+        let (mut header, size) = (header(&status, EntryType::Regular), status.st_size as u64);
+        let mut extents = match &mut self.index {
+            Some(index) => {
+                header.set_gid(status.st_ino);
+                index.changes(file, &status)?
+            }
+            None if self.is_exact => extents(file, size)?,
+            None => Vec::from_iter(Some(0..size)),
+        };
         let stored: u64 = extents.iter().map(|extent| extent.end - extent.start).sum();
         header.set_size(stored);
         let mut continuations = Vec::new();
@@ -130,9 +154,11 @@ impl<W: Write> Packer<W> {
         output.write_all(&continuations)?;
         for Range { start, end } in extents {
             file.seek(SeekFrom::Start(start))?;
-            if std::io::copy(&mut file.take(end - start), output)? != end - start {
+            let lacking = end - start - std::io::copy(&mut file.take(end - start), output)?;
+            if lacking > 0 && !self.is_live {
                 return Err(at(path)(invalid("it changed meanwhile")));
             }
+            std::io::copy(&mut std::io::repeat(0).take(lacking), output)?;
         }
         output.write_all(
             &[0; RECORD_BYTES as usize][..(stored.next_multiple_of(RECORD_BYTES) - stored) as usize],
@@ -152,7 +178,7 @@ fn header(status: &FileStat, kind: EntryType) -> Header {
 }
 
 /// Returns the parts of a file that are not holes.
-fn extents(file: &File, size: u64) -> Result<Vec<Range<u64>>> {
+pub(super) fn extents(file: &File, size: u64) -> Result<Vec<Range<u64>>> {
     let (mut found, mut offset) = (Vec::new(), 0);
     while offset < size {
         let start = match lseek(file, offset as i64, Whence::SeekData) {

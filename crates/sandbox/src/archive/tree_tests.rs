@@ -9,7 +9,7 @@ use nix::sys::time::TimeSpec;
 use super::*;
 
 /// Fills a folder with every kind of entry that a service can make, except sockets.
-fn generate(top: &Path, seed: u64) {
+pub fn generate(top: &Path, seed: u64) {
     let mut throws = 0_u64;
     let mut below = |limit: u64| {
         throws += 1;
@@ -61,7 +61,7 @@ fn generate(top: &Path, seed: u64) {
 }
 
 /// Describes each entry, with the space that a file takes and the first of its names.
-fn describe(top: &Path) -> BTreeMap<PathBuf, String> {
+pub fn describe(top: &Path) -> BTreeMap<PathBuf, String> {
     let (mut found, mut folders) = (BTreeMap::new(), vec![top.to_owned()]);
     while let Some(folder) = folders.pop() {
         for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {

@@ -42,13 +42,27 @@ pub(super) fn consume(tar: File, top: &File, owner: Owner, go_on: GoOn<'_>) -> R
     let input = BufReader::with_capacity(BLOCK_BYTES, Consumed { file: tar, offset: 0 });
     for_each_entry(input, &mut |entry, content| {
         go_on().and_then(|()| check_room(top, 0))?;
-        entry.create(top, owner, content, go_on)
+        entry.create((top, None), owner, content, go_on)
     })
 }
 
-struct Consumed {
-    file: File,
-    offset: u64,
+/// Like [`consume`] for the changes of a move, which go into the files of `pool`. With a `tree`, it also creates the
+/// entries there, and the files as links into the pool.
+pub(super) fn patch(tar: File, pool: &File, tree: Option<(&File, Owner)>, go_on: GoOn<'_>) -> Result<()> {
+    let input = BufReader::with_capacity(BLOCK_BYTES, Consumed { file: tar, offset: 0 });
+    for_each_entry(input, &mut |entry, content| {
+        go_on().and_then(|()| check_room(pool, 0))?;
+        match (tree, entry.header.entry_type()) {
+            (Some((top, owner)), _) => entry.create((top, Some(pool)), owner, content, go_on),
+            (None, EntryType::Regular | EntryType::GNUSparse) => entry.patch(pool, content, go_on).map(drop),
+            (None, _) => Ok(()),
+        }
+    })
+}
+
+pub(super) struct Consumed {
+    pub file: File,
+    pub offset: u64,
 }
 
 impl Read for Consumed {
@@ -150,7 +164,13 @@ impl Entry {
         Ok(Self { header, path, target, extents })
     }
 
-    fn create(&self, top: &File, (uid, gid): Owner, content: &mut dyn Read, go_on: GoOn<'_>) -> Result<()> {
+    fn create(
+        &self,
+        (top, pool): (&File, Option<&File>),
+        (uid, gid): Owner,
+        content: &mut dyn Read,
+        go_on: GoOn<'_>,
+    ) -> Result<()> {
         let ((folder, name), kind) = (locate(top, &self.path)?, self.header.entry_type());
         let before = fstat(&folder)?;
         match kind {
@@ -161,10 +181,15 @@ impl Entry {
                 let (other, first) = locate(top, &self.target)?;
                 linkat(&other, first, &folder, name, AtFlags::empty())?;
             }
-            _ => {
-                let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
-                self.fill(&openat(&folder, name, flags, Mode::S_IRUSR)?.into(), content, go_on)?;
-            }
+            _ => match pool {
+                Some(pool) => {
+                    linkat(pool, &*self.patch(pool, content, go_on)?, &folder, name, AtFlags::empty())?
+                }
+                None => {
+                    let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_WRONLY | OFlag::O_CLOEXEC;
+                    self.fill(&openat(&folder, name, flags, Mode::S_IRUSR)?.into(), content, go_on)?;
+                }
+            },
         }
         // A hard link already has the owner, mode and time of its target. That may be a symbolic link, which
         // `fchmodat` would follow.
@@ -180,6 +205,14 @@ impl Entry {
         }
         // The new name has changed the folder's time.
         Ok(futimens(&folder, &TimeSpec::UTIME_OMIT, &TimeSpec::new(before.st_mtime, before.st_mtime_nsec))?)
+    }
+
+    /// Returns the name of the file in the pool.
+    fn patch(&self, pool: &File, content: &mut dyn Read, go_on: GoOn<'_>) -> Result<String> {
+        let (name, flags) =
+            (self.header.gid()?.to_string(), OFlag::O_CREAT | OFlag::O_WRONLY | OFlag::O_CLOEXEC);
+        self.fill(&openat(pool, &*name, flags, Mode::S_IRUSR | Mode::S_IWUSR)?.into(), content, go_on)?;
+        Ok(name)
     }
 
     fn fill(&self, mut file: &File, content: &mut dyn Read, go_on: GoOn<'_>) -> Result<()> {

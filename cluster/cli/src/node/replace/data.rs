@@ -1,14 +1,17 @@
-//! The services whose only copy of data was on the node that is replaced. The new node gets that data from a backup
-//! before the settings start them there, so that no client ever sees them empty.
+//! The services whose home was the node that is replaced. The settings make the new node their home, where they wait
+//! until a backup has been restored, so that no client ever sees them empty.
 
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use orama_config::settings::Settings;
+use orama_config::settings::{Document, Settings};
+use orama_protocol::service_data::OwnData;
+use orama_protocol::statement::{Body as _, ClusterStatements};
 
+use crate::config::homes;
 use crate::config::services::release_policies;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
@@ -21,7 +24,7 @@ use crate::{config, statement};
 
 #[derive(Args)]
 pub struct DataArgs {
-    /// Restore the data that only the old node had from this file of `orama backup create --output FILE`, instead of the cluster's bucket.
+    /// Restore the old node's services from this backup file, and not from the cluster's bucket.
     #[arg(long, value_name = "FILE")]
     backup_file: Option<PathBuf>,
     /// Give up the data that only the old node had: its services start empty on the new one.
@@ -29,7 +32,7 @@ pub struct DataArgs {
     start_empty: bool,
 }
 
-/// The last backups of a lost node's files.
+/// The last backups of a lost node's services.
 pub trait LastBackups {
     /// Says for each service how old its data will be.
     fn consequences(&self) -> Vec<String>;
@@ -43,71 +46,97 @@ pub trait LastBackups {
     ) -> Result<(), Failure>;
 }
 
-/// Finds them for these services and this node, in the file or else the bucket. `main` supplies it, since the module
-/// `backup` imports this one.
+/// Each service, with its home's address if it has never had another. Only then is it known which of several parts in
+/// a backup is the home's.
+pub type LostServices = BTreeMap<String, Option<Ipv4Addr>>;
+
+/// Finds them in the file, or else the bucket. `main` supplies it, since the module `backup` imports this one.
 pub type FindBackups = fn(
-    (&[String], Ipv4Addr),
+    &LostServices,
     Option<&Path>,
     (&Connection, &Gateway),
     &Wallet,
 ) -> Result<Box<dyn LastBackups>, Failure>;
 
-pub enum LostData {
-    Restored(Box<dyn LastBackups>),
-    /// These services start empty. There are none if the node had no data of its own.
-    GivenUp(Vec<String>),
+pub struct LostData {
+    services: LostServices,
+    /// Without them, the services start empty.
+    backups: Option<Box<dyn LastBackups>>,
+    /// Whether all nodes read the record of a home.
+    has_records: bool,
 }
 
 impl LostData {
-    /// Fails if the node had data that is neither in a backup nor given up.
+    /// Fails if the node had data that is neither in a backup nor given up. `new` is known once it is enrolled.
     pub fn of(
-        old: &str,
+        (old, new): (&str, Option<&str>),
         (args, find): (&DataArgs, FindBackups),
         (wallet, opened): (&WalletArgs, &OnceCell<Wallet>),
         (connection, gateway): (&Connection, &Gateway),
     ) -> Result<Self, Failure> {
         let state = statement::state(gateway)?;
-        let members = Vec::from_iter(state.nodes.keys().chain(state.silent.keys()).map(String::as_str));
-        let mut services = Vec::new();
-        for name in placed_only_on(old, &config::document(&state)?.lenient().0, &members) {
-            // A service whose profile is unknown may have data too.
-            let policies = release_policies(gateway, &state, &name);
-            if policies.is_empty()
-                || !policies.iter().all(|it| it.as_ref().is_ok_and(|it| !it.has_unshared_data()))
-            {
-                services.push(name);
-            }
-        }
-        let Some(address) = address_of(old).filter(|_| !services.is_empty() && !args.start_empty) else {
-            return Ok(Self::GivenUp(services));
+        let (settings, older) = (config::document(&state)?.lenient().0, config::older_node(gateway, &state));
+        let mut services = match older {
+            Some(_) => possibly_lost(old, &settings, &state, gateway),
+            None => lost(old, new, homes::survey(gateway, &state), &settings, &state),
         };
-        if let Some(node_id) = config::older_node(gateway, &state) {
-            let what = format!(
-                "cannot restore {} ahead of its start: {node_id} runs an older release",
-                services.join(", ")
-            );
+        // An earlier run may have made the new node their home.
+        let on_new = new.map(|new| homes::status(gateway, new)).transpose()?.and_then(|it| it.own_data);
+        services.extend(
+            on_new.into_iter().flatten().filter(|(_, it)| it.awaits_data).map(|(name, _)| (name, None)),
+        );
+        let has_records = older.is_none();
+        if services.is_empty() || args.start_empty {
+            return Ok(Self { services, backups: None, has_records });
+        }
+        let names = printable(&Vec::from_iter(services.keys().map(String::as_str)).join(", "), 300);
+        if let Some(node_id) = older {
+            let what = format!("cannot restore {names} ahead of its start: {node_id} runs an older release");
             return Err(Failure::new(Exit::Failed, what)
                 .next("update that node, or add --start-empty and restore a backup afterwards"));
         }
         let wallet = Wallet::find_once(wallet, opened)?;
-        let found = find((&services, address), args.backup_file.as_deref(), (connection, gateway), wallet);
-        found.map(Self::Restored).map_err(|failure| {
-            let what =
-                format!("cannot restore {}, which only {old} ran: {}", services.join(", "), failure.what());
-            Failure::new(Exit::Failed, printable(&what, 1000))
-                .next("name a backup with --backup-file FILE, or give the data up with --start-empty")
-        })
+        let found = find(&services, args.backup_file.as_deref(), (connection, gateway), wallet).map_err(
+            |failure| {
+                let what = format!("cannot restore {names}, whose data was on {old}: {}", failure.what());
+                Failure::new(Exit::Failed, printable(&what, 1000))
+                    .next("name a backup with --backup-file FILE, or give the data up with --start-empty")
+            },
+        )?;
+        Ok(Self { services, backups: Some(found), has_records })
     }
 
     pub fn consequences(&self) -> Vec<String> {
-        match self {
-            Self::Restored(backups) => backups.consequences(),
-            Self::GivenUp(services) => {
-                services.iter().map(|name| format!("{name} starts empty, and loses all its data")).collect()
-            }
-        }
+        let given_up = |name| format!("{name} starts empty, and loses all its data");
+        self.backups
+            .as_ref()
+            .map_or_else(|| self.services.keys().map(given_up).collect(), |it| it.consequences())
     }
 
+    /// Returns the settings in which `new` is the home of these services.
+    pub fn rehome(
+        &self,
+        mut document: Document,
+        new: &str,
+        (gateway, state): (&Gateway, &ClusterStatements),
+        output: &Output,
+    ) -> Result<Document, Failure> {
+        if self.services.is_empty() || !self.has_records {
+            return Ok(document);
+        }
+        let mut home = homes::record(gateway, new, statement::position(state, Document::KIND)?.0)?;
+        home.accept_loss = self.backups.is_none();
+        let policies = homes::policies(gateway, state, output);
+        for name in self.services.keys() {
+            if !homes::is_pinned(name, &policies) {
+                document = homes::placed_on(document, name, &[new], state)?;
+            }
+            document = document.with_home(name, &home);
+        }
+        Ok(document)
+    }
+
+    /// Call it once the settings of [`Self::rehome`] are stored.
     pub fn bring_to(
         &self,
         new: &str,
@@ -115,15 +144,55 @@ impl LostData {
         gateway: &Gateway,
         output: &Output,
     ) -> Result<(), Failure> {
-        self.consequences().iter().for_each(|line| output.progress(line));
-        let Self::Restored(backups) = self else { return Ok(()) };
+        let Some(backups) = &self.backups else { return Ok(()) };
+        let records = config::document(&statement::state(gateway)?)?.homes();
+        for (name, home) in records.iter().filter(|(name, _)| self.services.contains_key(*name)) {
+            homes::await_record(gateway, (name, new), home.generation)?;
+        }
         let onto =
             address_of(new).ok_or_else(|| Failure::new(Exit::Failed, "the new node's id is not valid"))?;
         backups.restore(onto, Wallet::find_once(wallet, opened)?, gateway, output)
     }
 }
 
-/// The connections of these services would follow the settings to the new node. Those of any other stay closed.
+/// Returns the services whose home is `old`, unless the owner has turned them off there. Once `new` is enrolled, it
+/// may have the same id.
+fn lost(
+    old: &str,
+    new: Option<&str>,
+    services: BTreeMap<String, OwnData>,
+    settings: &Settings,
+    state: &ClusterStatements,
+) -> LostServices {
+    let is_lost = |(name, data): &(String, OwnData)| {
+        data.home.as_deref() == Some(old)
+            && (new != Some(old) || data.is_home_gone)
+            && homes::runs(settings, state, old, name)
+    };
+    let found = services.into_iter().filter(is_lost);
+    found.map(|(name, data)| (name, address_of(old).filter(|_| data.generation == 0))).collect()
+}
+
+/// Nodes before release 0.6 report no homes, so the placement has to tell.
+fn possibly_lost(
+    old: &str,
+    settings: &Settings,
+    state: &ClusterStatements,
+    gateway: &Gateway,
+) -> LostServices {
+    let members = Vec::from_iter(state.nodes.keys().chain(state.silent.keys()).map(String::as_str));
+    // A service whose profile is unknown may have data too.
+    let may_have_data = |name: &String| {
+        let policies = release_policies(gateway, state, name);
+        policies.is_empty() || !policies.iter().all(|it| it.as_ref().is_ok_and(|it| !it.has_unshared_data()))
+    };
+    placed_only_on(old, settings, &members)
+        .into_iter()
+        .filter(may_have_data)
+        .map(|name| (name, None))
+        .collect()
+}
+
 fn placed_only_on(old: &str, settings: &Settings, members: &[&str]) -> BTreeSet<String> {
     let off = settings.services.0.iter().filter(|(_, service)| service.run == Some(false));
     let is_only_there = |name: &&String| {
@@ -147,5 +216,25 @@ mod tests {
         settings.members.insert("eu".into(), [old.to_owned()].into());
         let found = placed_only_on(old, &settings, &["node-10.0.0.1", old, "node-10.0.0.3"]);
         assert_eq!(Vec::from_iter(found), ["alone", "labelled"]);
+    }
+
+    #[test]
+    fn the_home_decides_whatever_the_placement_and_a_successor_with_its_id_is_not_restored_twice() {
+        let old = "node-10.0.0.2";
+        let data = |(name, home, generation, is_gone): (&str, &str, u64, bool)| {
+            let mut data = OwnData::default();
+            (data.home, data.generation, data.is_home_gone) = (Some(home.into()), generation, is_gone);
+            (name.to_owned(), data)
+        };
+        let services = [
+            ("first", old, 0, true),
+            ("moved", old, 4, true),
+            ("back", old, 9, false),
+            ("off", old, 0, true),
+            ("other", "node-10.0.0.1", 0, false),
+        ];
+        let settings = Settings::parse("services.off.run = false").unwrap();
+        let found = lost(old, Some(old), services.map(data).into(), &settings, &ClusterStatements::default());
+        assert_eq!(found, [("first".into(), address_of(old)), ("moved".into(), None)].into());
     }
 }

@@ -11,7 +11,7 @@ use orama_backup::frames::Frame;
 use orama_backup::pins::Pin;
 use orama_config::statement::Authority;
 use orama_protocol::agent::CommandResponse;
-use orama_protocol::backup::{BackupStatus, RestoreRequest, SwitchRequest};
+use orama_protocol::backup::{BackupStatus, BackupStatusWithServices, RestoreRequest, SwitchRequest};
 use orama_protocol::errors::ErrorCode;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -21,9 +21,10 @@ use tokio::time::timeout;
 use crate::api::{ApiError, request};
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
-use crate::controllers::backup::{BackupJobs, IDLE_LIMIT};
+use crate::config::Config;
+use crate::controllers::backup::{BackupJobs, IDLE_LIMIT, relay_move};
 use crate::controllers::statements::Statements;
-use crate::registry::Blocking as _;
+use crate::registry::{Blocking as _, Registry};
 
 /// An empty frame after this much silence keeps proxies from closing the connection.
 const HEARTBEAT: Duration = Duration::from_secs(5);
@@ -74,7 +75,7 @@ pub async fn status(
     jobs: Data<BackupJobs>,
     statements: Data<Statements>,
 ) -> Result<HttpResponse, ApiError> {
-    let status = jobs.store(BackupJobs::status).await?;
+    let (status, services) = jobs.store(|jobs| Ok::<_, SqlError>((jobs.status()?, jobs.saved()?))).await?;
     let authority = match statements.store(Statements::authority).await {
         // The restore that repairs an unreadable owner begins here.
         Err(SqlError::Failed(_)) => Authority::Nobody,
@@ -83,7 +84,8 @@ pub async fn status(
     let statement_cluster = authority.cluster().unwrap_or("external").into();
     let owner = authority.wallet().map(|owner| owner.to_string());
     let successions = authority.current().and_then(|owner| owner.successions()).map(str::to_owned);
-    Ok(HttpResponse::Ok().json(BackupStatus { statement_cluster, owner, successions, ..status }))
+    let status = BackupStatus { statement_cluster, owner, successions, ..status };
+    Ok(HttpResponse::Ok().json(BackupStatusWithServices::new(status, services)))
 }
 
 pub async fn list(_: request::NoQuery, jobs: Data<BackupJobs>) -> Result<HttpResponse, ApiError> {
@@ -98,6 +100,16 @@ pub async fn create(
 ) -> Result<HttpResponse, ApiError> {
     let asked = request::json(&request::body(payload).await?)?;
     Ok(stream(jobs.create(&agents, asked).await.map_err(failed)?))
+}
+
+pub async fn relay(
+    _: request::NoQuery,
+    (registry, config): (Data<Registry>, Data<Config>),
+    agents: Data<Agents>,
+    payload: Payload,
+) -> Result<HttpResponse, ApiError> {
+    let asked = request::json(&request::body(payload).await?)?;
+    Ok(stream(relay_move(&registry, &config, &agents, asked).await.map_err(failed)?))
 }
 
 pub async fn begin(

@@ -27,6 +27,7 @@ pub struct Read {
     pub uncopied: BTreeSet<String>,
     pub workers: BTreeSet<String>,
     pub checkpoint_alarm: Option<String>,
+    pub backup_times: BTreeMap<String, i64>,
 }
 
 impl Read {
@@ -51,6 +52,7 @@ impl Read {
             uncopied: registry.missing_recovery_copies()?,
             workers: registry.workers()?,
             checkpoint_alarm: registry.checkpoint_alarm()?,
+            backup_times: registry.backup_times()?,
         })
     }
 }

@@ -193,6 +193,11 @@ cases! { |c, path|
         c.store.rows("UPDATE peers_revision SET revision = 1");
         json!(c.store.rows("SELECT * FROM node_labels"))
     };
+    discard_move [orama_protocol::service_data::MOVE_PATH] {
+        let request = json!({ "service": "db", "from": c.id(TARGET), "to": c.id(FIRST), "discard": true });
+        c.target.serves(orama_protocol::service_data::AGENT_MOVE_PATH, "{}".into());
+        c.post(path, request).await
+    };
     cancel_restore [RESTORE_CANCEL_PATH] c.post(path, json!({})).await;
     sealing_key [SEALING_KEY_PATH] c.post(path, json!({ "key": null })).await;
     settings [STATEMENT_PATH] {

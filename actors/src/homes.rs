@@ -1,0 +1,286 @@
+//! Looks after this node's copies of unshared data: it takes in the data that the owner's record of a home sends
+//! here, sets aside what has moved away, and says why a service is held. `counter` notices a restored disk, and
+//! `facts::copies` derives the holds. Which node takes the connections is the part of `serving`.
+
+mod counter;
+mod witness;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use orama_config::settings::homes::Home;
+use orama_policy::Policy;
+use orama_sandbox::{Archive, DataCopies, Move};
+use orama_volume::vault::AGENT_DIRECTORY;
+
+pub(crate) use self::witness::routes;
+use crate::describe;
+use crate::facts::Facts;
+use crate::facts::copies::{Copies, DiskCheck, Folder, Hold, StoredCopies};
+use crate::state_file::StateFile;
+use crate::supervise::lock;
+
+crate::facts::claim_publisher!(Homes);
+
+/// With a damaged file the node's counter is behind, so its services wait for the owner.
+const FILE: StateFile<StoredCopies> =
+    StateFile { name: "copies.json", limit_bytes: 64 * 1024, if_damaged: Some(StoredCopies::default) };
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// The pause while a service is stopping, and its clients wait for the move.
+const STOP_POLL: Duration = Duration::from_millis(50);
+/// A move that takes its usual course raises no alarm.
+const MOVE_ALARM_AFTER: Duration = Duration::from_secs(60);
+const MEASURE_EVERY: Duration = Duration::from_secs(60);
+/// A folder is measured for at most this share of the time.
+const MEASURE_ONE_IN: u32 = 100;
+/// What an abandoned move has copied is deleted after this time.
+const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+/// Holds every service with unshared data, and starts the loops that release it. Call it once the settings actor has
+/// registered the profiles, and before the boot actor starts.
+pub fn start(facts: &Facts, volume_root: &Path) {
+    let (tasks, known, root) = (facts.tasks(), facts.clone(), volume_root.to_owned());
+    tasks.forever("stamps", async move || witness::keep(&known, &root).await);
+    if unshared(facts).is_empty() {
+        return;
+    }
+    facts.publish_copies(PUBLISHER, Copies::default());
+    let (known, root) = (facts.clone(), volume_root.to_owned());
+    tasks.forever("homes", async move || follow(&known, &root).await);
+    let known = facts.clone();
+    tasks.forever("disk-counter", async move || counter::run(&known).await);
+    let known = facts.clone();
+    tasks.forever("data-sizes", async move || measure(&known).await);
+}
+
+/// Returns the folder in which a move of the service is staged.
+pub fn staged_move(volume_root: &Path, service: &str) -> Move {
+    Move::at(volume_root.join(AGENT_DIRECTORY).join(format!("move-{service}")))
+}
+
+/// Records that the owner has replaced the service's data, which ends its hold.
+pub async fn data_replaced(facts: &Facts, service: &str) -> Result<(), String> {
+    if !facts.policy(service).is_some_and(|policy| policy.has_unshared_data()) {
+        return Ok(());
+    }
+    take(facts, service, facts.own_home(service).map_or(0, |home| home.generation)).await
+}
+
+/// Returns whether the owner's record names this machine, and its data has not arrived yet.
+pub fn awaits_data(facts: &Facts, service: &str) -> bool {
+    let generation = facts.copies().stored.services.get(service).map_or(0, |folder| folder.generation);
+    facts.own_home(service).is_some_and(|home| generation < home.generation)
+}
+
+/// Fails unless this node's copy is the current one. With `frozen_by`, the settings with that sequence number must
+/// also be the latest, and have stopped the service for a move.
+pub fn check_source(facts: &Facts, service: &str, frozen_by: Option<u64>) -> Result<(), String> {
+    let is_rewound = facts.copies().stored.services.get(service).is_some_and(|it| it.rewound_from.is_some());
+    match (facts.held_by(service), frozen_by) {
+        (None, None) if is_rewound => {
+            Err("its disk was restored from a snapshot; enable it there first".into())
+        }
+        (None | Some(Hold::MovingTo(_)), None) => Ok(()),
+        (Some(Hold::MovingTo(_)), Some(sequence)) if facts.placement_revision() == sequence => {
+            if is_down(facts, service) { Ok(()) } else { Err(format!("{service} has not stopped")) }
+        }
+        (None | Some(Hold::MovingTo(_)), Some(_)) => {
+            Err("this node has other settings than the move's".into())
+        }
+        (Some(_), _) => Err(facts.hold(service).unwrap_or_default()),
+    }
+}
+
+fn unshared(facts: &Facts) -> Vec<Arc<Policy>> {
+    let policies = facts.profiles_in_use().into_keys().filter_map(|name| facts.policy(&name));
+    policies.filter(|policy| policy.has_unshared_data()).collect()
+}
+
+fn folder_of(policy: &Policy) -> PathBuf {
+    policy.data_dir().expect("a profile with unshared data has one writable path").clone()
+}
+
+fn is_down(facts: &Facts, service: &str) -> bool {
+    use orama_protocol::agent::ServiceState::{Stopped, Waiting};
+    facts.run(service).is_none()
+        && facts.services().get(service).is_none_or(|status| matches!(status.state, Stopped | Waiting))
+}
+
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    orama_runtime::blocking(work).await.map_err(|error| describe(&error))?.map_err(|error| describe(&error))
+}
+
+/// Publishes a change once it is stored.
+async fn edit(facts: &Facts, change: impl FnOnce(&mut Copies)) -> Result<(), String> {
+    let _turn = facts.shared_copies(PUBLISHER).editing.lock().await;
+    let (before, mut after) = (facts.copies(), facts.copies());
+    change(&mut after);
+    if after.stored != before.stored && before.counter_at_boot.is_some() {
+        let root = facts.statements().open_volume().ok_or("the volume is closed")?.to_owned();
+        let stored = after.stored.clone();
+        blocking(move || FILE.write(&root, &stored).map_err(io::Error::other)).await?;
+    }
+    facts.publish_copies(PUBLISHER, after);
+    Ok(())
+}
+
+/// Makes the service's folder the current copy.
+async fn take(facts: &Facts, service: &str, generation: u64) -> Result<(), String> {
+    facts.copies().counter_at_boot.ok_or("the node has not read its record of copies yet; try again")?;
+    edit(facts, |copies| {
+        let folder = copies.stored.services.entry(service.into()).or_default();
+        *folder = Folder { generation: generation.max(folder.generation), rewound_from: None };
+        copies.missing.remove(service);
+        copies.chosen.insert(service.into());
+    })
+    .await
+}
+
+async fn load(facts: &Facts, volume_root: &Path) -> Result<(), String> {
+    if facts.copies().counter_at_boot.is_some() {
+        return Ok(());
+    }
+    let (root, policies) = (volume_root.to_owned(), unshared(facts));
+    let (stored, missing) = blocking(move || {
+        let stored = FILE.read(&root).map_err(io::Error::other)?.unwrap_or_default();
+        let had_data = policies.iter().filter(|it| stored.services.contains_key(&it.name));
+        let missing = had_data.filter(|it| !folder_of(it).exists()).map(|it| it.name.clone()).collect();
+        Ok((stored, missing))
+    })
+    .await?;
+    edit(facts, |copies| {
+        *copies = Copies { counter_at_boot: Some(stored.counter), stored, missing, ..Copies::default() }
+    })
+    .await
+}
+
+/// Returns if the file cannot be read, so that the supervisor starts it again.
+async fn follow(facts: &Facts, volume_root: &Path) {
+    let (mut node, mut profiles, mut held_since) = (facts.watch(), facts.watch_profiles(), BTreeMap::new());
+    while node.wait_for(|node| node.volume_ready).await.is_ok() {
+        if let Err(why) = load(facts, volume_root).await {
+            return tracing::error!("cannot read the record of this node's copies: {why}");
+        }
+        let mut pause = LOOK_EVERY;
+        for policy in unshared(facts) {
+            let followed = follow_home(facts, volume_root, &policy).await;
+            pause = if followed == Ok(false) { STOP_POLL } else { pause };
+            report(facts, &policy.name, followed.err(), &mut held_since);
+        }
+        let _ = tokio::time::timeout(pause, profiles.changed()).await;
+    }
+}
+
+/// Does what the owner's record asks of this node. Returns false while that has to wait for the service's stop.
+async fn follow_home(facts: &Facts, volume_root: &Path, policy: &Policy) -> Result<bool, String> {
+    let (name, data, copies) = (&policy.name, folder_of(policy), facts.copies());
+    if copies.check == DiskCheck::Pending || facts.check_running().is_err() {
+        return Ok(true);
+    }
+    if facts.run(name).is_some() && !copies.stored.services.contains_key(name) {
+        edit(facts, |copies| _ = copies.stored.services.entry(name.clone()).or_default()).await?;
+    }
+    let folder = copies.stored.services.get(name).cloned().unwrap_or_default();
+    let (staged, own_id) = (staged_move(volume_root, name), facts.variables().map(|it| it.node_id));
+    let home = facts.home(name);
+    match home.clone().filter(|home| folder.generation < home.generation) {
+        Some(home) if facts.own_home(name).as_ref() == Some(&home) => {
+            if folder.rewound_from >= Some(home.generation) {
+                return Ok(true);
+            }
+            return arrive(facts, policy, staged, home).await;
+        }
+        Some(home) if home.moved_from == own_id && !facts.runs_here(name) => {
+            if !is_down(facts, name) {
+                return Ok(false);
+            }
+            let (_turn, copy) = (facts.data_folders().lock().await, home.former_copy());
+            blocking(
+                move || if data.exists() { DataCopies::of(vec![data]).switch(None, &copy) } else { Ok(()) },
+            )
+            .await?;
+            // The generation records that this is done, so that data that is put here later stays.
+            let done = Folder { generation: home.generation, rewound_from: None };
+            edit(facts, |copies| drop(copies.stored.services.insert(name.clone(), done))).await?;
+        }
+        _ if home.is_some_and(|home| home.moving_to == own_id) => {}
+        _ => {
+            let known = facts.clone();
+            blocking(move || staged.discard_if_idle(ABANDONED_AFTER, &|| known.check_running())).await?;
+        }
+    }
+    Ok(true)
+}
+
+/// Gives the service the data of this generation if it is here. Otherwise a restore has to bring it.
+async fn arrive(facts: &Facts, policy: &Policy, staged: Move, home: Home) -> Result<bool, String> {
+    let (name, data, owner) = (&policy.name, folder_of(policy), (policy.uid, policy.gid));
+    if home.accept_loss {
+        blocking(move || Archive::make_target(&data, owner)).await?;
+        tracing::warn!(service = name, "the owner has accepted this node's data as it is");
+        return take(facts, name, home.generation).await.map(|()| true);
+    }
+    let looked_at = staged.clone();
+    if blocking(move || looked_at.generation()).await? != Some(home.generation) {
+        return Ok(true);
+    }
+    if !is_down(facts, name) {
+        return Ok(false);
+    }
+    let (turn, moved) = (facts.data_folders().lock().await, staged.clone());
+    blocking(move || moved.adopt(&data, owner, &format!("aside-replaced-{}", home.generation))).await?;
+    take(facts, name, home.generation).await?;
+    drop(turn);
+    tracing::info!(service = name, "the service's data has moved to this node");
+    let known = facts.clone();
+    blocking(move || staged.discard(&|| known.check_running())).await.map(|()| true)
+}
+
+/// Raises `home-SERVICE`, once a hold has outlasted what the node ends by itself.
+fn report(
+    facts: &Facts,
+    service: &str,
+    failure: Option<String>,
+    since: &mut BTreeMap<String, (Hold, Instant)>,
+) {
+    let hold = facts.held_by(service).filter(|hold| !matches!(hold, Hold::Checking | Hold::UnknownHome));
+    let known = since.remove(service).filter(|(earlier, _)| Some(earlier) == hold.as_ref());
+    let is_due = known.as_ref().is_some_and(|(hold, at)| {
+        orama_runtime::elapsed(at)
+            >= if matches!(hold, Hold::MovingTo(_)) { MOVE_ALARM_AFTER } else { LOOK_EVERY }
+    });
+    since.extend(known.or(hold.map(|hold| (hold, orama_runtime::now()))).map(|it| (service.to_owned(), it)));
+    let failure = failure.filter(|_| facts.check_running().is_ok()).map(|why| {
+        format!(
+            "cannot put the data of {service} in order: {why}; the node keeps trying, so check its free space"
+        )
+    });
+    facts.report_alarm(&format!("home-{service}"), failure.or(facts.hold(service).filter(|_| is_due)));
+}
+
+async fn measure(facts: &Facts) {
+    let mut node = facts.watch();
+    while node.wait_for(|node| node.volume_ready && node.phase.may_run_services()).await.is_ok() {
+        let (began, mut pause) = (orama_runtime::now(), MEASURE_EVERY);
+        for policy in unshared(facts) {
+            let (data, known) = (folder_of(&policy), facts.clone());
+            let bytes = blocking(move || Archive::space_used(&data, &|| known.check_running())).await.ok();
+            // A service that is about to get its data is measured again soon.
+            if bytes.unwrap_or(0) == 0 && facts.runs_here(&policy.name) {
+                pause = LOOK_EVERY;
+            }
+            let mut sizes = lock(&facts.shared_copies(PUBLISHER).bytes);
+            sizes.remove(&policy.name);
+            sizes.extend(bytes.map(|bytes| (policy.name.clone(), bytes)));
+        }
+        tokio::time::sleep(pause.max(MEASURE_ONE_IN * orama_runtime::elapsed(began))).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,133 @@
+//! Notices that this node's disk was restored from a snapshot. While a service with unshared data runs, the node raises
+//! a counter on its volume, and then gives it to other nodes. After a boot, a higher value from one of them proves
+//! that the disk went back. The node authenticates each value, so no peer can stop a service by inventing one.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use hmac::{Hmac, KeyInit as _, Mac as _};
+use orama_protocol::routes::STAMP;
+use sha2::Sha256;
+use subtle::ConstantTimeEq as _;
+
+use super::witness::{Reply, Request};
+use super::{PUBLISHER, edit, unshared};
+use crate::facts::Facts;
+use crate::facts::copies::{Copies, DiskCheck, Stamp};
+use crate::peers;
+use crate::supervise::lock;
+
+/// A snapshot that is younger than this when its node stops is not noticed.
+const RAISE_EVERY: Duration = Duration::from_secs(5);
+const ASK_AGAIN: Duration = Duration::from_millis(500);
+/// After this time one witness is enough, and the boot no longer waits for any.
+const MAJORITY_LIMIT: Duration = Duration::from_secs(10);
+/// The time that a node gets to fetch the settings that its peers have, which may name another home.
+const SETTINGS_LIMIT: Duration = Duration::from_secs(60);
+const WITNESSES: usize = 5;
+/// A restored counter skips this far, past the values that only witnesses that are off may have.
+const SKIP: u64 = 1 << 20;
+
+pub(super) async fn run(facts: &Facts) {
+    let _or_shutdown = facts.watch().wait_for(|node| node.volume_ready).await.map(drop);
+    let (began, boot) = (orama_runtime::now(), boot_name());
+    loop {
+        let is_known = facts.node().listed || facts.custody().is_some() || facts.enrolled_now();
+        if is_known
+            && facts.node().volume_ready
+            && facts.copies().counter_at_boot.is_some()
+            && let Err(why) = round(facts, boot, orama_runtime::elapsed(began)).await
+        {
+            tracing::debug!("cannot store the disk's counter: {why}");
+        }
+        let is_pending = facts.copies().check == DiskCheck::Pending;
+        tokio::time::sleep(if is_pending { ASK_AGAIN } else { RAISE_EVERY }).await;
+    }
+}
+
+/// Tells this run of the agent from all others.
+fn boot_name() -> &'static str {
+    static NAME: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+    NAME.get_or_init(|| format!("{:08x}{:08x}", orama_runtime::jitter(), orama_runtime::jitter()))
+}
+
+async fn round(facts: &Facts, boot: &str, since_boot: Duration) -> Result<(), String> {
+    let (key, check) = (lock(&facts.shared_copies(PUBLISHER).stamp_key).clone(), facts.copies().check);
+    let is_in_use = unshared(facts).iter().any(|policy| facts.may_run(&policy.name));
+    if !is_in_use && check == DiskCheck::Answered {
+        return Ok(());
+    }
+    let mut stamp = None;
+    if is_in_use && edit(facts, |copies| copies.stored.counter += 1).await.is_ok() {
+        stamp = Some(stamp_of(&facts.copies(), boot, facts.placement_revision(), &key));
+    }
+    let request = Request { key: facts.machines().own_key.clone().unwrap_or_default(), stamp };
+    // A disk that was formatted in this boot cannot have gone back.
+    let witnesses = if facts.enrolled_now() && !is_in_use { Vec::new() } else { witnesses(facts) };
+    let asked = witnesses.iter().map(|node| peers::request(*node, STAMP).send_json::<Reply>(&request));
+    // A node of an earlier release has no such route, and so has nothing to tell.
+    let replies = Vec::from_iter(join_all(asked).await.into_iter().flatten().map(Option::unwrap_or_default));
+
+    let stamps = Vec::from_iter(replies.iter().filter_map(|reply| reply.stamp.as_ref()));
+    let noticed = edit(facts, |copies| notice(copies, &stamps, boot, &key)).await;
+    if noticed.is_err() {
+        // The services must stay down even if the finding cannot be stored.
+        edit(facts, |copies| copies.check = DiskCheck::Pending).await?;
+        return noticed;
+    }
+    if check != DiskCheck::Answered {
+        let is_behind = replies.iter().any(|reply| reply.revision > facts.placement_revision());
+        let lacks_home = !facts.enrolled_now() && unshared(facts).iter().any(|it| facts.lacks_home(&it.name));
+        let next = match judge((replies.len(), witnesses.len()), since_boot) {
+            DiskCheck::Answered if is_behind && since_boot < SETTINGS_LIMIT => check,
+            _ if lacks_home && since_boot < MAJORITY_LIMIT => check,
+            next => next,
+        };
+        edit(facts, |copies| copies.check = next).await?;
+    }
+    Ok(())
+}
+
+fn witnesses(facts: &Facts) -> Vec<Ipv4Addr> {
+    let own = facts.node().identity.map(|identity| identity.wg_ip);
+    let nodes = facts.nodes_in_order().into_iter().map(|(_, address)| address);
+    nodes.filter(|address| Some(*address) != own).take(WITNESSES).collect()
+}
+
+pub(super) fn judge((answered, asked): (usize, usize), since_boot: Duration) -> DiskCheck {
+    match answered {
+        _ if asked == 0 || 2 * answered > asked => DiskCheck::Answered,
+        _ if since_boot < MAJORITY_LIMIT => DiskCheck::Pending,
+        0 => DiskCheck::Unanswered,
+        _ => DiskCheck::Answered,
+    }
+}
+
+pub(super) fn stamp_of(copies: &Copies, boot: &str, revision: u64, key: &[u8; 32]) -> Stamp {
+    let (counter, services) = (copies.stored.counter, copies.stored.services.keys().cloned().collect());
+    let stamp = Stamp { counter, boot: boot.into(), revision, services, mac: String::new() };
+    Stamp { mac: mac(&stamp, key), ..stamp }
+}
+
+fn mac(Stamp { counter, boot, revision, services, .. }: &Stamp, key: &[u8; 32]) -> String {
+    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes a key of any length");
+    mac.update(serde_json::json!([counter, boot, revision, services]).to_string().as_bytes());
+    orama_protocol::hex(&mac.finalize().into_bytes())
+}
+
+/// Marks the folders as rewound if one of the stamps is from a future that this disk has not seen.
+pub(super) fn notice(copies: &mut Copies, stamps: &[&Stamp], boot: &str, key: &[u8; 32]) {
+    let is_genuine = |stamp: &Stamp| bool::from(mac(stamp, key).as_bytes().ct_eq(stamp.mac.as_bytes()));
+    let later = stamps.iter().filter(|it| it.boot != boot && Some(it.counter) > copies.counter_at_boot);
+    let Some(latest) = later.filter(|it| is_genuine(it)).max_by_key(|it| it.counter) else { return };
+    for service in &latest.services {
+        let folder = copies.stored.services.entry(service.clone()).or_default();
+        // Data that later settings have brought or chosen is newer than all that was lost.
+        if folder.generation <= latest.revision {
+            folder.rewound_from = folder.rewound_from.max(Some(latest.revision));
+        }
+    }
+    copies.stored.counter = latest.counter.max(copies.stored.counter) + SKIP;
+    copies.counter_at_boot = Some(copies.stored.counter);
+}
