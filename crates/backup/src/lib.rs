@@ -22,6 +22,7 @@ mod manifest;
 mod notice;
 pub mod pins;
 mod prune;
+mod reuse;
 mod store;
 mod tar_file;
 #[doc(hidden)]

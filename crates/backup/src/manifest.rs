@@ -39,7 +39,8 @@ pub struct Manifest {
     pub parts: Vec<Part>,
     /// By the name of each part that is a list of pins.
     pub pins: BTreeMap<String, PinIndex>,
-    /// What is missing. The manifest is not encrypted, so these name no data.
+    /// What is missing, and where each reused part is stored; [`Summary::gaps`] has only the former. The manifest is not
+    /// encrypted, so these name no data.
     pub gaps: Vec<String>,
 }
 
@@ -79,7 +80,7 @@ impl Manifest {
             parts: self.parts.iter().map(|part| (part.name.clone(), part.bytes)).collect(),
             pins: self.pins.values().map(|index| index.count).sum(),
             pins_without_content: self.pins.values().map(|index| index.without_content).sum(),
-            gaps: self.gaps.clone(),
+            gaps: self.missing().cloned().collect(),
         }
     }
 }
@@ -133,7 +134,8 @@ impl Backup {
         identity: &Identity,
         part: &Part,
     ) -> Result<impl Read + use<'a>> {
-        let file = source.open(&backup_key(&self.manifest.id, &format!("{}.age", part.name)))?;
+        let file =
+            source.open(&backup_key(self.manifest.folder_of(&part.name), &format!("{}.age", part.name)))?;
         Ok(Checked::new(age::decrypt(identity, None, file)?, part))
     }
 
@@ -162,10 +164,9 @@ impl Backup {
     /// Calls `each` with the name of every content object that it needs. Fails afterwards if the list was changed.
     pub fn for_each_reference(&self, source: &dyn Source, each: &mut dyn FnMut(u128)) -> Result<()> {
         for (part, index) in &self.manifest.pins {
-            if read_names(source, &backup_key(&self.manifest.id, &format!("{part}.refs")), each)?
-                != index.refs_sha256
-            {
-                return Err(invalid(format!("{part}.refs of backup {} was changed", self.manifest.id)));
+            let id = self.manifest.folder_of(part);
+            if read_names(source, &backup_key(id, &format!("{part}.refs")), each)? != index.refs_sha256 {
+                return Err(invalid(format!("{part}.refs of backup {id} was changed")));
             }
         }
         Ok(())

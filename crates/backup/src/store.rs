@@ -4,6 +4,8 @@ use std::io::{Read, Result};
 
 pub const BACKUPS: &str = "backups/";
 pub const MANIFEST: &str = "manifest.json";
+/// The start of a backup's id; the first eight digits of the cluster's id and the milliseconds follow.
+pub const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
 
 pub trait Source {
     /// Calls `each` with every key that starts with `prefix`, in no particular order.
@@ -28,8 +30,24 @@ pub fn backup_key(id: &str, file: &str) -> String {
 /// The backup id and the file name in a key.
 pub fn split_backup_key(key: &str) -> Option<(&str, &str)> {
     let (id, file) = key.strip_prefix(BACKUPS)?.split_once('/')?;
-    (id.len() <= 64 && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-'))
-        .then_some((id, file))
+    is_id(id).then_some((id, file))
+}
+
+fn is_id(id: &str) -> bool {
+    id.len() <= 64 && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
+/// The time in a backup's id, in seconds since the epoch.
+pub fn time_of(id: &str) -> Option<i64> {
+    let (time, _) = id.split_once('-').filter(|_| is_id(id))?;
+    let time = jiff::civil::DateTime::strptime(ID_TIME, time).ok()?;
+    Some(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_second())
+}
+
+/// The time in the id of one of this cluster's backups.
+pub fn began(id: &str, cluster_id: &str) -> Option<i64> {
+    id.split_once('-')?.1.strip_prefix(&format!("{cluster_id:.8}-"))?;
+    time_of(id)
 }
 
 pub fn content_prefix(cluster_id: &str) -> String {

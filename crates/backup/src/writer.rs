@@ -5,19 +5,18 @@ use std::io::{Error, Read, Result};
 
 use orama_config::statement;
 use orama_protocol::Redacted;
-use orama_protocol::backup::{BackupKey, Summary};
+use orama_protocol::backup::{BackupKey, Part, Summary};
 use orama_protocol::statement::OwnerStatement;
+use orama_wallet::owner::Owner;
 use orama_wallet::{Address, SecretKey};
 use zeroize::Zeroizing;
 
 use crate::age::{self, Recipient, Tag};
 use crate::manifest::{Manifest, PinIndex, VERSION};
 use crate::pins::{self, Head, PINS_MAX, Pin};
-use crate::store::{MANIFEST, Sink, backup_key, content_key, content_name, content_prefix};
+use crate::reuse::{self, Reusable};
+use crate::store::{ID_TIME, MANIFEST, Sink, backup_key, content_key, content_name, content_prefix};
 use crate::{Digest, invalid, mac, notice};
-
-/// The start of a backup's id; the first eight digits of the cluster's id and the milliseconds follow.
-pub(crate) const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
 
 /// What every gateway of a cluster derives from the cluster secret.
 pub struct ClusterKeys {
@@ -122,6 +121,8 @@ pub struct Writer<'a> {
     recipient: Recipient,
     cluster_id: String,
     manifest: Manifest,
+    /// By the name of the part.
+    reusable: BTreeMap<String, Reusable>,
 }
 
 impl<'a> Writer<'a> {
@@ -140,7 +141,7 @@ impl<'a> Writer<'a> {
         let (parts, pins, gaps) = Default::default();
         let manifest =
             Manifest { version: VERSION, id, cluster_name, at, key, successions: None, parts, pins, gaps };
-        Ok(Self { sink, keys, recipient, cluster_id, manifest })
+        Ok(Self { sink, keys, recipient, cluster_id, manifest, reusable: BTreeMap::new() })
     }
 
     /// Stores the owner's successions in the manifest.
@@ -171,6 +172,25 @@ impl<'a> Writer<'a> {
         self.put(&backup_key(&self.manifest.id, &format!("{name}.age")), None, &mut digest)?;
         self.manifest.parts.push(digest.part(name, format));
         Ok(())
+    }
+
+    /// Looks for the parts that [`Self::reuse`] may take. `is_fresh` gets each with the time of its export.
+    pub fn find_reusable(&mut self, owner: &Owner, is_fresh: impl Fn(&Part, i64) -> bool) -> Result<()> {
+        let Some(stored) = self.sink.stored() else { return Ok(()) };
+        let key = statement::body(&self.manifest.key).map_err(Error::other)?;
+        self.reusable = reuse::find(stored, (owner, &key), is_fresh)?;
+        Ok(())
+    }
+
+    /// Takes a part from an earlier backup, if one was found. `format` is `None` if any will do.
+    pub fn reuse(&mut self, name: &str, format: Option<&str>) -> bool {
+        let fits = |found: &Reusable| format.is_none_or(|format| found.part.format == format);
+        self.reusable.remove(name).filter(fits).map(|found| found.add_to(&mut self.manifest)).is_some()
+    }
+
+    /// By the name of each part so far, when the backup that exported it began, in seconds since the epoch.
+    pub fn part_times(&self) -> BTreeMap<String, i64> {
+        self.manifest.parts.iter().map(|part| (part.name.clone(), self.manifest.part_time(part))).collect()
     }
 
     /// How many parts are stored.
