@@ -1,7 +1,7 @@
 //! The client of the gateway's backup routes: the status, long-running requests and their summaries.
 
 use orama_backup::frames::Frame;
-use orama_protocol::backup::{BACKUP_STATUS_PATH, BackupStatus, Summary};
+use orama_protocol::backup::{BACKUP_STATUS_PATH, BackupStatus, BackupStatusWithServices, Summary};
 use orama_wallet::owner::Owner;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -28,6 +28,10 @@ fn see_status() -> String {
 }
 
 pub fn status(gateway: &Gateway) -> Result<BackupStatus, Failure> {
+    status_with_services(gateway).map(|reply| reply.status)
+}
+
+pub fn status_with_services(gateway: &Gateway) -> Result<BackupStatusWithServices, Failure> {
     let answer = gateway.get(BACKUP_STATUS_PATH).and_then(|body| gateway::decode(BACKUP_STATUS_PATH, &body));
     answer.map_err(refused("cannot read the state of backups"))
 }

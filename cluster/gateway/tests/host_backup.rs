@@ -9,6 +9,8 @@ mod leave;
 mod program;
 #[path = "../../../crates/backup/tests/support/proxy.rs"]
 mod proxy;
+#[path = "host_backup/reuse.rs"]
+mod reuse;
 #[path = "host_backup/rig.rs"]
 mod rig;
 #[path = "../../../crates/backup/tests/support/s3.rs"]

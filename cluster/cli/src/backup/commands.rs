@@ -1,11 +1,11 @@
 //! `orama backup`: its subcommands, and the status.
 
 use clap::Subcommand;
-use orama_protocol::backup::{BackupStatus, RESTORE_CANCEL_PATH};
+use orama_protocol::backup::{BackupStatusWithServices, RESTORE_CANCEL_PATH};
 use serde_json::json;
 
 use super::{create, key, read, recovery, restore, source};
-use crate::backup_client::{contents, refused, status};
+use crate::backup_client::{contents, refused, status_with_services};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{Output, on_this_cluster};
@@ -45,7 +45,7 @@ pub enum BackupCommand {
 pub fn run(command: BackupCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
     match command {
         BackupCommand::Init { rotate, wallet } => key::init(rotate, &wallet, &connection.with_key()?, output),
-        BackupCommand::Status => show(&status(&connection.with_key()?)?, output),
+        BackupCommand::Status => show(&status_with_services(&connection.with_key()?)?, output),
         BackupCommand::Create(args) => create::run(&args, &connection.with_key()?, output),
         BackupCommand::List(args) => read::list(&args, connection, output),
         BackupCommand::Verify(args) => read::verify(&args, connection, output),
@@ -63,7 +63,16 @@ pub fn run(command: BackupCommand, connection: &Connection, output: &Output) -> 
     }
 }
 
-fn show(status: &BackupStatus, output: &Output) -> Result<(), Failure> {
+/// The time of each service's last backup, unless all are from the last complete one.
+fn services(BackupStatusWithServices { status, services, .. }: &BackupStatusWithServices) -> Option<String> {
+    let time = |at: &str| at.parse::<jiff::Timestamp>().ok();
+    let last = status.last.as_ref().and_then(|last| time(&last.at));
+    let each = services.iter().map(|(service, at)| format!("{service} {at}"));
+    services.values().any(|at| time(at) != last).then(|| Vec::from_iter(each).join(", "))
+}
+
+fn show(reply: &BackupStatusWithServices, output: &Output) -> Result<(), Failure> {
+    let status = &reply.status;
     let or = |value: &Option<String>, otherwise: &str| Some(value.as_deref().unwrap_or(otherwise).to_owned());
     let last = status.last.as_ref().map(|last| format!("{}: {}", last.id, contents(last)));
     let interrupted =
@@ -76,6 +85,7 @@ fn show(status: &BackupStatus, output: &Output) -> Result<(), Failure> {
         ),
         ("bucket", or(&status.target, "none; add [backup] to the settings")),
         ("last", or(&last, "none")),
+        ("services", services(reply)),
         ("next", or(&status.next, "on demand")),
         ("running", status.running.clone()),
         ("failed", status.failure.clone()),
@@ -85,6 +95,24 @@ fn show(status: &BackupStatus, output: &Output) -> Result<(), Failure> {
     let line =
         |(name, value): (_, Option<String>)| Some(format!("{name:12} {}", text::printable(&value?, 1000)));
     let human = Vec::from_iter(lines.into_iter().filter_map(line)).join("\n");
-    output.answer(&json!(status), &on_this_cluster(&human));
+    output.answer(&json!(reply), &on_this_cluster(&human));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_protocol::backup::Summary;
+
+    use super::*;
+
+    #[test]
+    fn services_are_listed_only_if_their_times_differ() {
+        let (early, late) = ("2027-01-01T00:00:00Z", "2027-01-01T01:00:00Z");
+        let mut reply = BackupStatusWithServices::default();
+        reply.status.last = Some(Summary { at: late.into(), ..Summary::default() });
+        reply.services.insert("db".into(), late.into());
+        assert_eq!(services(&reply), None);
+        reply.services.insert("uploads".into(), early.into());
+        assert_eq!(services(&reply), Some(format!("db {late}, uploads {early}")));
+    }
 }

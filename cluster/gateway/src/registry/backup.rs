@@ -1,5 +1,6 @@
 //! The registry as rows for a backup, and back: into an empty registry, over a damaged one, or into another cluster's.
 
+mod times;
 mod upgrade;
 
 use std::sync::Arc;

@@ -1,13 +1,20 @@
 //! The `[backup]` section of the settings: the bucket, the schedule and the retention. Errors never quote a value.
 
+use std::collections::BTreeMap;
+
 use orama_protocol::Redacted;
+use orama_protocol::backup::REGISTRY_PART;
 use serde::Deserialize;
+
+use super::Document;
 
 /// Keys whose values are never shown.
 pub const SECRETS: &[&str] = &["access_key_id", "secret_access_key"];
 
 /// A year.
 const INTERVAL_MAX_MINUTES: u32 = 366 * 24 * 60;
+/// A prefix with over 10,000 backups cannot be listed or pruned. The rest is left for retries and `keep_last`.
+const KEPT_MAX: u64 = 9000;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "BackupForm")]
@@ -51,6 +58,9 @@ struct BackupForm {
     secret_access_key: Redacted,
     /// Time between backups; 0 makes them only on demand. Default: 1440.
     interval_minutes: Option<u32>,
+    /// Minutes between the backups of single services, by name. Default: `interval_minutes`.
+    #[serde(default)]
+    intervals: BTreeMap<String, u32>,
     /// This many of the newest complete backups are kept at any age; at least 1. Default: 7.
     keep_last: Option<u32>,
     /// Every backup is kept for this many days. Default: 30.
@@ -61,6 +71,14 @@ impl Backup {
     /// For display.
     pub fn url(&self) -> String {
         format!("{}/{}/{}", self.endpoint, self.bucket, self.prefix)
+    }
+}
+
+impl Document {
+    /// The minutes of `[backup.intervals]`, by service. They apply only if the rest of `[backup]` is valid.
+    pub fn backup_intervals(&self) -> BTreeMap<String, u32> {
+        let table = self.public.get("backup").and_then(|backup| backup.get("intervals"));
+        table.and_then(|table| table.clone().try_into().ok()).unwrap_or_default()
     }
 }
 
@@ -106,6 +124,10 @@ impl TryFrom<BackupForm> for Backup {
         let is_credential = |secret: &Redacted| {
             (1..=256).contains(&secret.expose().len()) && !secret.expose().contains(char::is_control)
         };
+        let is_service = |name: &String| {
+            consists_of(name, 32, "-") && !name.contains(char::is_uppercase) && name != REGISTRY_PART
+        };
+        let kept = |minutes: &u32| u64::from(backup.keep_days) * 24 * 60 / u64::from(*minutes).max(1);
         let rules = [
             (
                 is_endpoint(&backup.endpoint),
@@ -128,6 +150,22 @@ impl TryFrom<BackupForm> for Backup {
             (
                 backup.interval_minutes <= INTERVAL_MAX_MINUTES,
                 "[backup] interval_minutes must be at most a year; use 0 for backups on demand",
+            ),
+            (
+                form.intervals.keys().all(is_service),
+                "[backup.intervals] takes the names of services; the registry is in every backup",
+            ),
+            (
+                form.intervals.values().all(|minutes| (1..=INTERVAL_MAX_MINUTES).contains(minutes)),
+                "[backup.intervals] must give each service minutes, from 1 to a year",
+            ),
+            (
+                form.intervals.is_empty() || backup.interval_minutes > 0,
+                "[backup.intervals] needs a schedule; remove it, or set interval_minutes above 0",
+            ),
+            (
+                form.intervals.values().all(|minutes| kept(minutes) <= KEPT_MAX),
+                "[backup.intervals] would keep over 9,000 backups; lengthen the shortest, or lower keep_days",
             ),
             (backup.keep_last >= 1, "[backup] keep_last must be at least 1"),
         ];
@@ -152,6 +190,14 @@ mod tests {
     }
 
     #[test]
+    fn services_have_intervals_of_their_own() {
+        let parse =
+            |more| Document::parse(&format!("[backup]\n{SECTION}{more}"), &Document::default()).unwrap();
+        assert_eq!(parse("[backup.intervals]\ndb = 5").backup_intervals(), [("db".to_owned(), 5)].into());
+        assert!(parse("").backup_intervals().is_empty());
+    }
+
+    #[test]
     fn a_wrong_value_is_named() {
         for (from, to, key) in [
             ("s3.example.com/", "https://s3.example.com/bucket", "endpoint"),
@@ -163,6 +209,12 @@ mod tests {
             ("hidden-key ", "", "secret_access_key"),
             ("bucket =", "keep_last = 0\nbucket =", "keep_last"),
             ("bucket =", "ca = 'ca.pem'\nbucket =", "ca must"),
+            ("bucket =", "intervals.db = 0\nbucket =", "from 1 to a year"),
+            ("bucket =", "intervals.db = 600000\nbucket =", "from 1 to a year"),
+            ("bucket =", "intervals.registry = 60\nbucket =", "names of services"),
+            ("bucket =", "intervals.'db_10.0.0.2' = 60\nbucket =", "names of services"),
+            ("bucket =", "intervals.db = 60\ninterval_minutes = 0\nbucket =", "needs a schedule"),
+            ("bucket =", "intervals.db = 4\nbucket =", "lower keep_days"),
         ] {
             let error = toml::from_str::<Backup>(&SECTION.replace(from, to)).unwrap_err();
             assert!(error.message().contains(key) && !error.message().contains("hidden"), "{to}: {error}");

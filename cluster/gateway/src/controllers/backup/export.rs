@@ -1,15 +1,17 @@
 //! One backup: the registry, then each service. A service that fails leaves a gap, so that the others are still saved;
-//! a sink that fails ends the backup.
+//! a sink that fails ends the backup. A part that the writer can reuse is not exported, so its service is not stopped.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, Result};
+use std::net::Ipv4Addr;
 
 use orama_backup::pins::Pin;
 use orama_backup::{Content, PutError, Writer};
-use orama_protocol::backup::{Dump, FILES_FORMAT, REGISTRY_PART, Summary, node_part};
+use orama_protocol::backup::{Dump, REGISTRY_PART, Summary, node_part};
 use zeroize::Zeroizing;
 
 use super::job::{Job, Spool};
-use super::services::{Driver, Services};
+use super::services::{Driver, Home, Services};
 use crate::clients::backup::files::Folder;
 use crate::clients::backup::ipfs::{Peer, STAGED};
 use crate::clients::backup::{LONG_PATIENCE, first_of};
@@ -30,7 +32,8 @@ pub struct Export<'a> {
 }
 
 impl Export<'_> {
-    pub fn run(mut self, dump: &Dump) -> Result<Summary> {
+    /// Also returns when each part was exported.
+    pub fn run(mut self, dump: &Dump) -> Result<(Summary, BTreeMap<String, i64>)> {
         let dump = Zeroizing::new(serde_json::to_vec(dump)?);
         let stored = self.writer.part(REGISTRY_PART, REGISTRY_PART, &dump[..]);
         stored.map_err(|(PutError::Source(error) | PutError::Sink(error))| error)?;
@@ -38,10 +41,22 @@ impl Export<'_> {
         if services.nodes > 0 && services.unreachable == services.nodes {
             self.writer.gap("all services: no node is reachable".into());
         }
-        for name in &services.out_of_reach {
-            self.writer.gap(format!("{name}: no node that runs it is reachable"));
-        }
-        for (name, service) in &services.by_name {
+        let names = services.by_name.keys().chain(services.homes.keys()).chain(&services.out_of_reach);
+        for name in BTreeSet::from_iter(names) {
+            let home = services.homes.get(name);
+            if let Some(home) = home {
+                self.check_home(name, home);
+            }
+            let Some(service) = services.by_name.get(name) else {
+                if home.is_none_or(|home| !home.is_exclusive && services.out_of_reach.contains(name)) {
+                    self.writer.gap(format!("{name}: no node that runs it is reachable"));
+                }
+                continue;
+            };
+            let is_out_of_reach = home.is_some_and(|home| home.is_exclusive && home.obstacle.is_some());
+            if is_out_of_reach || self.reuse(name, Some(service.format())) {
+                continue;
+            }
             self.job.say(format!("backing up {name}"));
             match self.service(name, service.format()) {
                 Ok(()) => {}
@@ -54,7 +69,24 @@ impl Export<'_> {
             }
         }
         self.job.check()?;
-        self.writer.finish()
+        let times = self.writer.part_times();
+        Ok((self.writer.finish()?, times))
+    }
+
+    /// A node's part is reused in any format, since its agent chooses that.
+    fn reuse(&mut self, part: &str, format: Option<&str>) -> bool {
+        self.writer.parts() < PARTS_MAX && self.writer.reuse(part, format)
+    }
+
+    /// Leaves a gap if the home cannot be exported and has no fresh part. Spare copies do not make up for it.
+    fn check_home(&mut self, name: &str, home: &Home) {
+        let Some(obstacle) = home.obstacle else { return };
+        let is_reused = home.address.is_some_and(|address| {
+            self.reuse(&node_part(name, address), None) || (home.is_exclusive && self.reuse(name, None))
+        });
+        if !is_reused {
+            self.writer.gap(format!("{name}: the node with its data {obstacle}"));
+        }
     }
 
     /// Causes may name data, so they stay out of the manifest.
@@ -81,19 +113,38 @@ impl Export<'_> {
 
     /// One node after the other, so that the service is stopped on only one at a time.
     fn folders(&mut self, name: &str, folders: &[Folder]) -> Put {
-        let mut missing = self.services.by_name[name].unreachable + self.services.by_name[name].differing;
+        let (service, home) = (&self.services.by_name[name], self.services.homes.get(name));
+        // `check_home` has dealt with a home that has an obstacle.
+        let is_wanted = |node: &Ipv4Addr| match home {
+            Some(home) if home.address == Some(*node) => home.obstacle.is_none(),
+            Some(home) => !home.is_exclusive,
+            None => true,
+        };
+        let mut missing = service.differing;
+        for node in service.unreachable.iter().chain(&service.held).filter(|node| is_wanted(node)) {
+            missing += usize::from(!self.reuse(&node_part(name, *node), None));
+        }
         for folder in folders {
             self.job.check().map_err(PutError::Sink)?;
-            let part = node_part(name, *folder.agent.address.ip());
+            let node = folder.agent.address.ip();
+            let part = node_part(name, *node);
+            if !is_wanted(node) || service.held.contains(node) || self.reuse(&part, None) {
+                continue;
+            }
+            let job = self.job;
+            let go_on = || job.check();
             let data = match self.writer.parts() < PARTS_MAX {
-                true => folder.export(),
+                true => folder.export(&go_on),
                 false => Err(Error::other(format!("a backup holds at most {PARTS_MAX} parts"))),
             };
-            let data = data.map_err(PutError::Source);
-            let stored =
-                data.and_then(|data| self.writer.part(&part, FILES_FORMAT, self.job.watch(&part, data)));
-            if let Err(error) = folder.discard() {
-                self.report(&format!("cannot delete the copy of {part}: {error}"));
+            let stored = data.map_err(PutError::Source).and_then(|exported| {
+                exported.warning.inspect(|warning| self.report(&format!("{part}: {warning}")));
+                self.writer.part(&part, exported.format, job.watch(&part, exported.data))
+            });
+            match folder.finish() {
+                Ok(None) => {}
+                Ok(Some(warning)) => self.report(&format!("{part}: {warning}")),
+                Err(error) => self.report(&format!("cannot delete the copy of {part}: {error}")),
             }
             match stored {
                 Ok(()) => {}
@@ -116,7 +167,7 @@ impl Export<'_> {
         let (mut list, failed) = self.gather(peers, &mut content, &mut held).map_err(PutError::Source)?;
         // Any node may have pins that no other knows of.
         let unlisted =
-            failed + self.services.by_name[name].unreachable + self.services.by_name[name].differing;
+            failed + self.services.by_name[name].unreachable.len() + self.services.by_name[name].differing;
         if unlisted > 0 {
             self.writer.gap(format!("{name}: the local pins of {unlisted} nodes that could not be asked"));
         }

@@ -1,7 +1,7 @@
 //! Runs backups and restores, one at a time, and the loop that schedules backups, raises their alarms and cleans up
 //! after a restore that did not finish.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Read, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -11,8 +11,7 @@ use orama_backup::context;
 use orama_backup::frames::Frame;
 use orama_backup::pins::Pin;
 use orama_protocol::backup::{
-    BackupList, BackupStatus, CHALLENGE_TERM_CHARS, CreateRequest, REGISTRY_PART, Restore,
-    UNPLACED_FILES_FORMAT,
+    BackupList, BackupStatus, CHALLENGE_TERM_CHARS, CreateRequest, REGISTRY_PART, Restore, split_format,
 };
 use orama_runtime::lock;
 use serde::{Deserialize, Serialize};
@@ -20,10 +19,11 @@ use tokio::sync::mpsc::Receiver;
 
 use super::Backups;
 use super::job::{Cancel, Job, on_thread};
+use super::recovery;
 use super::restore::{self, Session};
-use super::schedule::{self, History};
+use super::schedule::{History, Plan};
 use super::services::Services;
-use super::target::{self, Key};
+use super::target::{self, Cause, Key};
 use crate::clients::agents::Agents;
 use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clock::{now, rfc3339};
@@ -183,13 +183,12 @@ impl BackupJobs {
     /// The part of [`Self::status`] that describes the last, the running and the next backup. Blocks.
     pub(crate) fn schedule(&self) -> std::result::Result<BackupStatus, SqlError> {
         let settings = default_if_damaged(self.registry.settings())?.backup;
-        let history =
-            settings.as_ref().map(|settings| target::history(&self.registry, settings)).transpose()?;
-        let due = settings
-            .as_ref()
-            .zip(history.as_ref())
-            .and_then(|(settings, history)| history.due(target::interval(settings), now()));
-        let History { last, failure, not_pruned, .. } = history.unwrap_or_default();
+        let (mut history, mut due) = (History::default(), None);
+        if let Some(settings) = &settings {
+            history = target::history(&self.registry, settings)?;
+            due = history.due(&target::plan(&self.registry, settings, None)?, now());
+        }
+        let History { last, failure, not_pruned, .. } = history;
         Ok(BackupStatus {
             target: settings.map(|settings| settings.url()),
             last,
@@ -199,6 +198,15 @@ impl BackupJobs {
             running: lock(&self.running).as_ref().map(|(what, _)| (*what).to_owned()),
             ..BackupStatus::default()
         })
+    }
+
+    /// By service, when the bucket last got all of its data; RFC 3339. Blocks.
+    pub(crate) fn saved(&self) -> std::result::Result<BTreeMap<String, String>, SqlError> {
+        let Some(settings) = default_if_damaged(self.registry.settings())?.backup else {
+            return Ok(BTreeMap::new());
+        };
+        let saved = target::history(&self.registry, &settings)?.saved;
+        Ok(saved.into_iter().map(|(service, at)| (service, rfc3339(at))).collect())
     }
 
     pub async fn list(self: &Arc<Self>) -> Result<BackupList> {
@@ -214,11 +222,15 @@ impl BackupJobs {
         agents: &Agents,
         request: CreateRequest,
     ) -> Result<Receiver<Frame>> {
+        self.back_up(agents, Cause::Request(request)).await
+    }
+
+    async fn back_up(self: &Arc<Self>, agents: &Agents, cause: Cause) -> Result<Receiver<Frame>> {
         let slot = self.await_slot("backup").await?;
         let (services, this, (job, frames)) = (self.survey(agents).await, self.clone(), self.job(&slot));
         job.spawn(move |job| {
             let _slot = slot;
-            let made = target::back_up(job, &this.registry, &this.config, &this.backups, services, request);
+            let made = target::back_up(job, &this.registry, &this.config, &this.backups, services, cause);
             let _ = this.raise_alarms();
             made.inspect_err(|error| tracing::warn!(%error, "cannot make a backup"))
         })?;
@@ -258,7 +270,7 @@ impl BackupJobs {
             finalized = finalization.is_some_and(|release| release.finalized);
         }
         let (challenge, backup) = (order.challenge.clone(), order.backup.clone());
-        let unplaced = order.parts.iter().filter(|part| part.format == UNPLACED_FILES_FORMAT);
+        let unplaced = order.parts.iter().filter(|part| split_format(&part.format).1);
         let unplaced = Vec::from_iter(unplaced.map(|part| part.name.clone()));
         let session = Mutex::new((Session::new(order, services, finalized)?, orama_runtime::now()));
         let begun = move |unfinished: &mut Unfinished| {
@@ -309,6 +321,7 @@ impl BackupJobs {
             // This write fails on a gateway that no longer leads.
             let backup = session.backup().to_owned();
             this.note(|unfinished| unfinished.switching = Some(backup)).map_err(Error::other)?;
+            target::note_restore(&this.registry).map_err(Error::other)?;
             let restored = session
                 .switch(job, &this.backups)
                 .inspect_err(|error| tracing::error!(%error, "cannot restore"))?;
@@ -372,25 +385,20 @@ impl BackupJobs {
             };
             alarm("restore-interrupted", self.unfinished()?.switching.map(text));
         }
-        let (mut history, mut interval) = (History::default(), 0);
-        if let Some(settings) = &settings {
-            // A registry that does not answer must not look like one without a history.
-            let stored = self.registry.record_text(schedule::RECORD)?;
-            let stored = stored.and_then(|text| serde_json::from_str::<History>(&text).ok());
-            let is_known = stored.as_ref().is_some_and(|stored| stored.is_for(&settings.url()));
-            (history, interval) = (History::of(stored, &settings.url(), now()), target::interval(settings));
-            if !is_known {
-                self.registry.set_record(schedule::RECORD, &history)?;
-            }
-        }
-        alarm("backup-overdue", history.overdue(interval, now()));
+        let (mut history, mut plan) = (History::default(), Plan::default());
         let key = Key::read(&self.registry, &self.config);
+        if let Some(settings) = &settings {
+            plan = target::plan(&self.registry, settings, key.as_ref().ok())?;
+            history = target::update(&self.registry, settings, |history| history.notice(&plan, now()))?;
+        }
+        alarm("backup-overdue", history.overdue(&plan, now()));
+        alarm("backup-recovery", recovery::outdated(&self.registry, &self.config, key.is_ok())?);
         let outdated = "backups are still encrypted to the former owner; run `orama backup init`";
         alarm("backup-key", key.as_ref().is_ok_and(Key::is_outdated).then(|| outdated.to_owned()));
         // Not an attempt, so that the first backup follows the key at once.
-        let no_key = key.err().filter(|_| interval > 0);
-        let due = no_key.is_none() && history.due(interval, now()).is_some_and(|due| due <= now());
-        let failure = no_key.map(|error| error.to_string()).or(history.failure.filter(|_| interval > 0));
+        let no_key = key.err().filter(|_| plan.interval > 0);
+        let due = no_key.is_none() && history.due(&plan, now()).is_some_and(|due| due <= now());
+        let failure = no_key.map(|error| error.to_string()).or(history.failure.filter(|_| plan.interval > 0));
         alarm("backup-failed", failure.map(|why| format!("cannot back up: {why}")));
         // A registry on hold may not know the nodes.
         Ok(due && self.registry.restored()?.is_none())
@@ -424,7 +432,7 @@ impl BackupJobs {
             }
             match self.store(Self::raise_alarms).await {
                 // Refused while another job runs.
-                Ok(true) => drop(self.create(&agents, CreateRequest::default()).await),
+                Ok(true) => drop(self.back_up(&agents, Cause::Schedule).await),
                 Ok(false) => {}
                 Err(error) => tracing::warn!(%error, "cannot read the backup schedule"),
             }

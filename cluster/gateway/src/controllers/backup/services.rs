@@ -1,5 +1,7 @@
 //! Which services declare a backup, and where they run, from the status of every node.
 
+mod homes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, Result};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -12,7 +14,9 @@ use orama_policy::Common;
 use orama_protocol::Redacted;
 use orama_protocol::agent::Status;
 use orama_protocol::backup::{Declared, FILES_FORMAT, REGISTRY_PART, split_part};
+use orama_protocol::trials::StatusWithTrials;
 
+pub use self::homes::Home;
 use crate::clients::agents::Agents;
 use crate::clients::backup::Endpoint;
 use crate::clients::backup::files::Folder;
@@ -46,7 +50,9 @@ pub struct Service {
     /// Nodes that have the service with another declaration or none, as during an update.
     pub differing: usize,
     /// Nodes that did not answer, and on which the settings place it.
-    pub unreachable: usize,
+    pub unreachable: Vec<Ipv4Addr>,
+    /// Nodes that do not start it, because their copy may be empty or old.
+    pub held: Vec<Ipv4Addr>,
     password: Redacted,
     own: Ipv4Addr,
 }
@@ -59,6 +65,8 @@ pub struct Services {
     pub unreachable: usize,
     /// Services that only unreachable nodes run, so that nothing is known of their backup.
     pub out_of_reach: BTreeSet<String>,
+    /// By service, whether or not a reachable node runs it.
+    pub homes: BTreeMap<String, Home>,
     /// Each node has databases of its own, as in clusters from before replicated state.
     pub separate: bool,
 }
@@ -77,14 +85,17 @@ impl Services {
         };
         let (mut nodes, secret, common, (settings, workers)) = registry.store(read).await?;
         nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
-        let answers = join_all(nodes.iter().map(|node| status::agent(agents, node, STATUS_LIMIT))).await;
-        let believed = |(node, answer): (&Node, std::result::Result<Status, String>)| {
-            let mut status = answer.ok()?;
+        let ask = async |node: &Node| {
+            let mut reply = status::agent_with_trials(agents, node, STATUS_LIMIT).await.ok()?;
             // A node is sent the password of each service that it reports, and the data of a restore.
-            status.services.retain(|name, _| may_run(&settings, &workers, &node.node_id, name));
-            Some((node.wg_ip, status))
+            reply.status.services.retain(|name, _| may_run(&settings, &workers, &node.node_id, name));
+            Some(reply)
         };
-        let statuses: Vec<(Ipv4Addr, Status)> = nodes.iter().zip(answers).filter_map(believed).collect();
+        let answers: Vec<Option<StatusWithTrials>> = join_all(nodes.iter().map(ask)).await;
+        let answers = Vec::from_iter(nodes.iter().zip(answers.iter().map(Option::as_ref)));
+        let homes = homes::find((&settings, &workers), &answers);
+        let statuses: Vec<(Ipv4Addr, &Status)> =
+            answers.iter().filter_map(|(node, answer)| Some((node.wg_ip, &(*answer)?.status))).collect();
         let secrets = Common::new(secret.expose(), Vec::new());
 
         let answered = |node: &Node| statuses.iter().any(|(address, _)| *address == node.wg_ip);
@@ -100,11 +111,27 @@ impl Services {
             let (mut alike, differing): (Vec<_>, Vec<_>) =
                 found.partition(|(_, other)| other.backup == service.backup);
             alike.sort_by_key(|(address, service)| (!service.healthy, *address != own));
-            let nodes = alike.into_iter().map(|(address, _)| address).collect();
+            let mut nodes: Vec<_> = alike.into_iter().map(|(address, _)| address).collect();
             let password = Redacted::new(secrets.secret_of(name).to_string());
-            let (differing, unreachable) =
-                (differing.len(), placed(&settings, &workers, &reachable, name, false));
-            by_name.insert(name.clone(), Service { declared, nodes, differing, unreachable, password, own });
+            let (mut unreachable, mut held) = (Vec::new(), Vec::new());
+            for (node, answer) in &answers {
+                match answer {
+                    Some(answer) if homes::is_held(answer, name) => held.push(node.wg_ip),
+                    None if is_placed(&settings, &workers, &node.node_id, name) => {
+                        unreachable.push(node.wg_ip)
+                    }
+                    Some(_) | None => {}
+                }
+            }
+            // A former home that has missed the move must neither be exported nor restored as the service.
+            if let Some(home) = homes.get(name).filter(|home| home.is_exclusive && declared.port != 0) {
+                nodes.retain(|node| Some(*node) == home.address);
+            }
+            let differing = differing.len();
+            by_name.insert(
+                name.clone(),
+                Service { declared, nodes, differing, unreachable, held, password, own },
+            );
         }
         let agent = |node: &Node| {
             let agent = Endpoint::new(own, SocketAddrV4::new(node.wg_ip, agents.port()));
@@ -113,7 +140,7 @@ impl Services {
         let agents = nodes.iter().filter_map(agent).collect();
         let out_of_reach = out_of_reach(&settings, &workers, &reachable);
         let (nodes, unreachable) = (nodes.len(), nodes.len() - statuses.len());
-        Ok(Self { by_name, agents, nodes, unreachable, out_of_reach, separate: !common && nodes > 1 })
+        Ok(Self { by_name, agents, nodes, unreachable, out_of_reach, homes, separate: !common && nodes > 1 })
     }
 
     /// The driver of a service that declares this format.
@@ -135,11 +162,8 @@ impl Services {
         }
     }
 
-    /// Where a part belongs whose node must not run its service yet, so that it overwrites no data in use.
+    /// Where a part belongs whose node does not run its service yet. The agent refuses it if the service may run.
     pub fn unplaced_folder(&self, part: &str) -> Result<Folder> {
-        if self.folder(part).is_ok() {
-            return Err(Error::other("that node has started to run the service; run the command again"));
-        }
         self.any_folder(part).ok_or_else(|| Error::other("no node has that address"))
     }
 
@@ -178,8 +202,11 @@ fn placed(
     name: &str,
     reachable: bool,
 ) -> usize {
-    let chosen = nodes.iter().filter(|(id, is)| *is == reachable && may_run(settings, workers, id, name));
-    chosen.filter(|(id, _)| settings.service_on(id, name).run != Some(false)).count()
+    nodes.iter().filter(|(id, is)| *is == reachable && is_placed(settings, workers, id, name)).count()
+}
+
+fn is_placed(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
+    may_run(settings, workers, node_id, name) && settings.service_on(node_id, name).run != Some(false)
 }
 
 impl Service {

@@ -1,0 +1,27 @@
+//! When each part was last saved by a finished backup, whether that went to the bucket or to a file.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::clients::sql::{SqlError, default_if_damaged};
+use crate::registry::Registry;
+
+const RECORD: &str = "backup_times";
+/// Twice the parts of one backup. The oldest are dropped, so that the parts of former nodes do not pile up.
+const PARTS_MAX: usize = 1000;
+
+impl Registry {
+    /// By the name of the part, when the backup that saved it began, in Unix seconds.
+    pub fn backup_times(&self) -> Result<BTreeMap<String, i64>, SqlError> {
+        Ok(default_if_damaged(self.record(RECORD))?.unwrap_or_default())
+    }
+
+    /// Only the leader's one backup job calls this, so there is no second writer.
+    pub(crate) fn add_backup_times(&self, saved: BTreeMap<String, i64>) -> Result<(), SqlError> {
+        let mut times = self.backup_times()?;
+        times.extend(saved);
+        let mut times = Vec::from_iter(times);
+        times.sort_by_key(|(_, at)| Reverse(*at));
+        self.set_record(RECORD, &BTreeMap::from_iter(times.into_iter().take(PARTS_MAX)))
+    }
+}
