@@ -80,11 +80,13 @@ fn keys_are_proven_and_follow_the_owner() {
     owned.with_wallet_of("other", &["owner", "remove", &founder.address().to_string(), "--yes"]).or_fail();
     let left = owned.with_wallet_of("other", &["node", "export-recovery"]).or_fail();
     assert_eq!(left["files"], serde_json::json!([]));
-    owned.wait_report("no alarm", |report| {
-        report.cluster_alarms.is_empty() && report.nodes.iter().all(|node| node.alarms.is_empty())
+    owned.wait_report("only the alarm about the backup's recovery files", |report| {
+        report.cluster_alarms.iter().map(|alarm| &alarm.name).eq(["backup-recovery"])
+            && report.nodes.iter().all(|node| node.alarms.is_empty())
     });
     assert_eq!(failures(&owned, "other", &["--file", &backup], 0), [""; 0]);
     owned.orama::<Value>(&["backup", "create", "--output", &later]).or_fail();
+    owned.wait_report("no alarm", |report| report.cluster_alarms.is_empty());
     let stale = failures(&owned, "owner", &["--file", &later, "--recovery", &former], 1);
     assert_eq!(
         stale,

@@ -1,9 +1,11 @@
 //! `orama backup export-recovery`: takes the recovery files from a backup's registry, as a locked cluster has no
 //! gateway to ask. Plain files in a registry backup are ignored, because anyone can make such an archive.
 
+use std::ffi::OsStr;
+
 use orama_protocol::backup::{Cell, Dump, REGISTRY_PART};
 use orama_protocol::invite::SealedRecovery;
-use orama_protocol::keys::{NodeCopy, RECOVERY_COPY_RECORD};
+use orama_protocol::keys::{NodeCopy, RECOVERY_COPY_RECORD, RecoveryCopy};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -12,10 +14,10 @@ use crate::connection::Connection;
 use crate::environment::{Environment, active};
 use crate::failure::{Exit, Failure};
 use crate::node::{copies, export};
-use crate::node_file::NodeFile;
+use crate::node_file::{self, NodeFile};
 use crate::output::Output;
 use crate::wallet::Wallet;
-use crate::{archive, gateway, suggest, text};
+use crate::{archive, gateway, local, suggest, text};
 
 const DOING: &str = "cannot export the recovery files";
 const UNPACK: &str = "a registry backup from the machine that had the files contains them; open it with `orama unpack FILE --into DIR`";
@@ -23,7 +25,7 @@ const UNPACK: &str = "a registry backup from the machine that had the files cont
 const UNEXPORTED_RECORD: &str = "recovery:";
 
 pub fn export(args: &ChoiceArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let (dump, wallet) = read(args, connection)?;
+    let (dump, wallet, superseded_by) = read(args, connection)?;
     let nodes = nodes(&dump);
     if setting(&dump, "cluster").is_none() || nodes.is_empty() {
         return Err(Failure::new(
@@ -35,7 +37,18 @@ pub fn export(args: &ChoiceArgs, connection: &Connection, output: &Output) -> Re
     let environment = environment(&dump, &nodes, connection)?;
     wallet.remember(&environment, &wallet.address()?.into())?;
     let (own, mut missing) = (copies::local(Some(&environment), None)?, Vec::new());
+    let retired = retired(&environment);
     for node in &nodes {
+        if node.copy.as_ref().is_some_and(|copy| is_retired(copy, &retired, &own)) {
+            let id = text::printable(&node.node_id, 64);
+            output.warning(&format!(
+                "the backup's recovery file of {id} was replaced since, so it is left out"
+            ));
+            if !own.iter().any(|file| file.wireguard_public_key.to_string() == node.public_key) {
+                missing.push(id);
+            }
+            continue;
+        }
         match save(node, &dump, &own, &environment, &wallet, output) {
             Ok(true) => continue,
             Ok(false) => {}
@@ -48,21 +61,42 @@ pub fn export(args: &ChoiceArgs, connection: &Connection, output: &Output) -> Re
         let what = format!("{DOING} of {}: the backup has no usable copy", missing.join(", "));
         return Err(Failure::new(Exit::Failed, what).next(format!("try a newer backup; otherwise {UNPACK}")));
     }
+    // The files were saved all the same, since a node keeps its former one until the new one is exported.
+    if let Some(newer) = superseded_by {
+        let what = format!("{DOING} that are current: the owner has changed since this backup");
+        return Err(
+            Failure::new(Exit::Failed, what).next(format!("run the command again with backup {newer}"))
+        );
+    }
     let (name, ids) = (&environment.name, Vec::from_iter(nodes.iter().map(|node| &node.node_id)));
     let unlock = suggest::local_command(&["node", "unlock", "--all", "--env", name]);
     output.answer(
         &json!({ "environment": name, "nodes": ids }),
         &format!(
-            "environment {name} has the recovery file of every node; if they are locked, run `{unlock}`"
+            "environment {name} has every node's recovery file as of this backup, which works unless the owner has \
+             changed since; if the nodes are locked, run `{unlock}`"
         ),
     );
     Ok(())
 }
 
-fn read(args: &ChoiceArgs, connection: &Connection) -> Result<(Dump, Wallet), Failure> {
+/// The files that this machine has set aside because their nodes replaced them.
+fn retired(environment: &Environment) -> Vec<NodeFile> {
+    let is_set_aside = |extension: &OsStr| extension.as_encoded_bytes().starts_with(b"before-");
+    let paths = local::list_where(&environment.folder.join("recovery"), is_set_aside);
+    paths.iter().filter_map(|path| node_file::parse(path).ok()).collect()
+}
+
+fn is_retired(copy: &RecoveryCopy, retired: &[NodeFile], own: &[NodeFile]) -> bool {
+    let has = |files: &[NodeFile]| files.iter().any(|file| file.is_copied_in(copy));
+    has(retired) && !has(own)
+}
+
+/// Also returns the id of a backup from after a later change of owner, if there is one beside it.
+fn read(args: &ChoiceArgs, connection: &Connection) -> Result<(Dump, Wallet, Option<String>), Failure> {
     if let Some((path, wallet)) = args.archive() {
         let wallet = Wallet::find(wallet)?;
-        return Ok((super::open_registry(path, &archive::read(path)?, &wallet)?.1, wallet));
+        return Ok((super::open_registry(path, &archive::read(path)?, &wallet)?.1, wallet, None));
     }
     let chosen = args.choose(connection, None)?;
     let damaged = || {
@@ -71,7 +105,8 @@ fn read(args: &ChoiceArgs, connection: &Connection) -> Result<(Dump, Wallet), Fa
     let part =
         chosen.backup.manifest.parts.iter().find(|part| part.name == REGISTRY_PART).ok_or_else(damaged)?;
     let bytes = chosen.read(&chosen.identity()?, part).map_err(unreadable(DOING))?;
-    Ok((serde_json::from_slice(&bytes).map_err(|_| damaged())?, chosen.wallet))
+    let superseded_by = chosen.superseded_by();
+    Ok((serde_json::from_slice(&bytes).map_err(|_| damaged())?, chosen.wallet, superseded_by))
 }
 
 /// Activates the environment of the backup's cluster. An existing one keeps its settings. A backup has only
@@ -148,7 +183,7 @@ fn record<T: DeserializeOwned>(dump: &Dump, prefix: &str, public_key: &str) -> O
     serde_json::from_str(setting(dump, &format!("{prefix}{public_key}"))?).ok()
 }
 
-fn setting<'a>(dump: &'a Dump, name: &str) -> Option<&'a str> {
+pub(super) fn setting<'a>(dump: &'a Dump, name: &str) -> Option<&'a str> {
     let mut rows = dump.tables.get("settings")?.iter();
     cell(rows.find(|row| row.first().and_then(cell) == Some(name))?.get(1)?)
 }

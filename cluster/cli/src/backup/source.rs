@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use orama_backup::age::Identity;
-use orama_backup::{Backup, Bucket, Source, TarReader, context};
+use orama_backup::{Backup, Bucket, Catalog, Source, TarReader, context};
 use orama_config::settings::backup::Backup as BucketSettings;
 use orama_config::settings::{Settings, SettingsError};
 use orama_protocol::backup::{BackupList, Part, Summary};
+use orama_wallet::owner::Owner;
 use ureq::tls::RootCerts;
 use zeroize::Zeroizing;
 
@@ -263,6 +264,24 @@ impl SourceArgs {
 impl Chosen {
     pub fn identity(&self) -> Result<Identity, Failure> {
         self.lineage.identity(&*self.source, &self.backup.key, &self.wallet)
+    }
+
+    /// The id of the cluster's newest backup in the same place, if the owner changed between this one and that.
+    pub fn superseded_by(&self) -> Option<String> {
+        let successions = |backup: &Backup| {
+            backup
+                .manifest
+                .successions
+                .as_deref()
+                .and_then(|text| Owner::read(text).ok())
+                .map_or(0, |it| it.number())
+        };
+        let (catalog, own) = (Catalog::read(&*self.source).ok()?, &self.backup);
+        let later = catalog.ids().rev().take_while(|id| *id > own.manifest.id.as_str());
+        let later = later.filter(|id| id.contains(&format!("-{:.8}-", own.key.cluster_id)));
+        let mut later = later.filter_map(|id| self.lineage.read(&*self.source, id).ok());
+        let newest = later.find(|backup| backup.key.cluster_id == own.key.cluster_id)?;
+        (successions(&newest) > successions(own)).then_some(newest.manifest.id)
     }
 
     /// A part that is used whole, such as a list of pins. Its signed size bounds the memory.

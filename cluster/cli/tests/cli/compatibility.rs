@@ -134,6 +134,17 @@ fn a_backup_gives_back_the_recovery_file_of_every_node() {
     assert_eq!(saved, files.into());
 }
 
+#[test]
+fn a_backup_does_not_bring_back_a_recovery_file_that_was_replaced() {
+    let (orama, export) = (with_data_backup(V0_5), ["backup", "export-recovery", "--file", "backup"]);
+    succeeds(&orama, &export);
+    let folder = orama.folder.path().join(".config/orama/recovery");
+    let file = std::fs::read_dir(folder).unwrap().next().unwrap().unwrap().path();
+    std::fs::rename(&file, file.with_extension("before-20270101-000000")).unwrap();
+    let ran = orama.run(&export, "");
+    assert!(ran.code == 1 && ran.err.contains("was replaced since") && !file.exists(), "{ran:?}");
+}
+
 /// `verify` checks every signature and hash.
 #[test]
 fn a_backup_of_service_data_verifies() {

@@ -83,8 +83,10 @@ impl Alarm {
                 node.holders().any(|holder| keys::share(node, holder, world.node(&holder.node_id)).is_err())
             }),
             "rotation" => is_rotation_due(world),
-            // The operator answers this one once the cluster has settled.
-            "recovery-file" => world.entries.iter().any(|it| it.request == Request::Succession),
+            // The operator answers these once the cluster has settled.
+            "recovery-file" | "backup-recovery" => {
+                world.entries.iter().any(|it| it.request == Request::Succession)
+            }
             _ => self.is_accepted(world),
         };
         has_own_cause || world.is_disturbed_since(world.now) || world.enrolled().any(is_locked)

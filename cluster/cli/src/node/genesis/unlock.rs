@@ -210,9 +210,24 @@ fn first(kind: UnlockKind, agent: &NodeAgent, file: &NodeFile) -> Result<(String
                 if failure.code == Some(ErrorCode::Conflict)
                     && agent.status().is_ok_and(|status| may_soon_take(kind, &status.phase))
                     && wait.again("the node does not ask for its key yet; retrying") => {}
+            Err(failure) if failure.exit == Exit::Unreachable && kind == UnlockKind::Recovery => {
+                return Err(failure.next(silence(file)));
+            }
             result => return result,
         }
     }
+}
+
+/// The next step if a node does not answer its recovery file. WireGuard is silent towards a key that it does not know,
+/// so nothing tells a replaced file from a blocked port.
+fn silence(file: &NodeFile) -> String {
+    format!(
+        "a node ignores its former recovery file, so if the owner has changed since this one was made or backed up, \
+         take the new one from a later backup with `orama backup export-recovery`, or from another of the owner's \
+         machines; otherwise check that {} is on, and reachable from here at UDP {}; see docs/operate/new-laptop.md",
+        file.node_id,
+        file.endpoint()
+    )
 }
 
 /// The phase is read after the refusal, so the node may have begun to wait meanwhile.

@@ -7,7 +7,7 @@ use orama_protocol::states::NodePhase;
 use orama_wallet::statement::UnlockKind;
 use serde_json::json;
 
-use super::{ASK_AGAIN, PATIENCE, UnlockArgs, send_key};
+use super::{ASK_AGAIN, PATIENCE, UnlockArgs, send_key, silence};
 use crate::agent::TunnelMode;
 use crate::connection::Connection;
 use crate::environment::Environment;
@@ -93,6 +93,10 @@ fn left_alone(probe: &Probe) -> Result<&'static str, Failure> {
         State::Removed => Ok("removed"),
         State::Locked => Err(failed("another node does not have it as a peer, so it may be revoked")
             .next(format!("if it is still a member, run `{}`", probe.unlock_command()))),
+        State::NoAnswer | State::Unreachable if probe.file.recovery.is_some() => {
+            let why = format!("{}, so it is cut off or this recovery file is outdated", probe.detail);
+            Err(failed(&why).next(silence(&probe.file)))
+        }
         _ => Err(failed(&probe.detail).next(probe.next_step())),
     }
 }
