@@ -173,7 +173,7 @@ fn stranded(own: &StatusWithTrials, node_id: &str, settings: &Settings) -> Optio
     let name = printable(own_data::served_by(own, node_id).find(|name| !settings.assigns(node_id, name))?);
     Some(format!(
         "{node_id} has the data of {name}, which it would not run as a worker; \
-         run `orama service enable {name} --node {node_id}` first"
+         first run `orama service enable {name} --node {node_id}`, or `orama service move {name} --to NODE --yes`"
     ))
 }
 

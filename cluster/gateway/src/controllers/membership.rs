@@ -9,6 +9,7 @@ pub mod dismissal;
 mod interface;
 pub mod leave;
 mod list;
+mod losses;
 pub mod own_data;
 mod restored;
 pub mod revoke;
@@ -91,8 +92,8 @@ pub struct Membership {
     finishing: tokio::sync::Mutex<()>,
     /// By WireGuard key: why a leaving node stayed for the sake of its data, at its last check.
     held_back: tokio::sync::Mutex<BTreeMap<String, String>>,
-    /// By WireGuard key: the data that a node said it alone had, when it was last asked to leave.
-    reported_losses: tokio::sync::Mutex<BTreeMap<String, own_data::Loss>>,
+    /// By WireGuard key: the fork that this gateway last stored for a node, so that a visit needs no query.
+    forks_noted: tokio::sync::Mutex<BTreeMap<String, Option<own_data::Loss>>>,
     unknown: tokio::sync::Mutex<UnknownPeers>,
     alarms: Arc<NamedAlarms>,
     reads: ReadSet,
@@ -120,7 +121,7 @@ impl Membership {
             visits: Visits::default(),
             finishing: tokio::sync::Mutex::default(),
             held_back: tokio::sync::Mutex::default(),
-            reported_losses: tokio::sync::Mutex::default(),
+            forks_noted: tokio::sync::Mutex::default(),
             unknown: tokio::sync::Mutex::default(),
             alarms: Arc::default(),
             reads: ReadSet::default(),
@@ -299,6 +300,10 @@ impl Membership {
         };
         self.last_seen.record(&node_id);
         self.last_seen.save_if_due().await;
+        // The next visit tries again, and the rest of this one must not be lost.
+        if let Err(error) = self.note_fork(node, &status).await {
+            tracing::warn!(node_id, %error, "cannot record whether a node has a fork");
+        }
         let seen = match outcome {
             Outcome::UnknownRoute => Seen::Old,
             Outcome::Settled | Outcome::Told | Outcome::Locked | Outcome::Failed(_) => {

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_backup::pins::{FORMAT, Pin};
+use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 
 use super::Membership;
+use super::losses::Kind;
 use super::own_data::{self, Loss};
 use crate::clients::agents::Agents;
 use crate::clients::backup::ipfs::Peer;
@@ -38,7 +40,7 @@ impl Membership {
     /// last node.
     pub async fn last_copy(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Loss>, SqlError> {
         let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
-        if let Some(loss) = self.own_data_of(node, &survey).await {
+        if let Some(loss) = self.own_data_of(node, &survey).await? {
             return Ok(Some(loss));
         }
         let next =
@@ -48,25 +50,25 @@ impl Membership {
 
     /// Returns the data that only this node has. A node that has begun to leave becomes unreachable when it erases
     /// itself, so its last answer counts from then on.
-    async fn own_data_of(&self, node: &Node, survey: &Survey) -> Option<Loss> {
+    async fn own_data_of(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
         let mut answers = survey.nodes.iter().zip(&survey.statuses);
         let own = answers.find(|(other, _)| other.node_id == node.node_id).and_then(|(_, own)| own.as_ref());
-        let mut reported = self.reported_losses.lock().await;
-        match own.filter(|own| !own.status.is_locked()) {
-            Some(own) => {
-                reported.remove(&node.public_key);
-                reported.extend(own_data::lost_with(own).map(|loss| (node.public_key.clone(), loss)));
+        if let Some(own) = own.filter(|own| !own.status.is_locked()) {
+            let (fork, data) = (own_data::fork(&own.status), own_data::lost_with(&node.node_id, own));
+            self.note_fork(node, &own.status).await?;
+            self.note_loss(node, Kind::OwnData, data.clone()).await?;
+            if own.status.phase != NodePhase::Running {
+                return self.reported_loss(node).await;
             }
-            None => {
-                let others = Vec::from_iter(survey.statuses.iter().flatten());
-                let serves = others.iter().any(|it| own_data::served_by(it, &node.node_id).next().is_some());
-                if serves || !survey.leaving.contains_key(&node.node_id) {
-                    let known = reported.get(&node.public_key).cloned();
-                    return own_data::in_doubt(&node.node_id, &others).or(known);
-                }
-            }
+            // Another leader may have stored a fork that this one never saw.
+            self.note_loss(node, Kind::Fork, fork.clone()).await?;
+            return Ok(fork.or(data));
         }
-        reported.get(&node.public_key).cloned()
+        let others = Vec::from_iter(survey.statuses.iter().flatten());
+        let serves = others.iter().any(|it| own_data::served_by(it, &node.node_id).next().is_some());
+        let is_in_doubt = serves || !survey.leaving.contains_key(&node.node_id);
+        let known = self.reported_loss(node).await?;
+        Ok(own_data::in_doubt(&node.node_id, &others).filter(|_| is_in_doubt).or(known))
     }
 
     /// As [`Self::last_copy`], for a node that keeps its disk but stops storing pins.

@@ -215,6 +215,7 @@ impl Membership {
         })
         .await?;
         tracing::info!(node_id = node.node_id, "removed");
+        self.forget_losses(node).await;
         self.changed.notify_one();
         // Guardians are told of one that was forced out.
         self.recheck_guardians.notify_one();

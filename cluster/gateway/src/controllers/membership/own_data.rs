@@ -2,13 +2,16 @@
 //! replicate, or a forked replica. Pure. A status is only a hint, so it can delay a command but never a forced one.
 
 use orama_keyshare::printable;
+use orama_protocol::agent::Status;
 use orama_protocol::backup::FILES_FORMAT;
+use orama_protocol::service_data::OwnData;
 use orama_protocol::trials::StatusWithTrials;
+use serde::{Deserialize, Serialize};
 
 use crate::clients::status;
 
 /// It prints as the rest of a sentence that begins with the node.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
     pub what: String,
     pub next: String,
@@ -34,13 +37,23 @@ pub(super) fn in_doubt(node_id: &str, others: &[&StatusWithTrials]) -> Option<Lo
     })
 }
 
-/// What erasing the node with this status would destroy.
-pub(super) fn lost_with(own: &StatusWithTrials) -> Option<Loss> {
-    if let Some(name) = status::alarms(&own.status).iter().find_map(|it| it.name.strip_prefix("fork-")) {
-        return Some(Loss {
-            what: format!("has writes to {} that the other nodes lack", printable(name)),
-            next: "end the fork as in docs/runbooks/restored-disk.md, or force it and lose them".into(),
-        });
+/// The writes that only the node with this status has.
+pub(super) fn fork(own: &Status) -> Option<Loss> {
+    let alarms = status::alarms(own);
+    let name = alarms.iter().find_map(|it| it.name.strip_prefix("fork-"))?;
+    Some(Loss {
+        what: format!("has writes to {} that the other nodes lack", printable(name)),
+        next: "end the fork as in docs/runbooks/restored-disk.md, or force it and lose them".into(),
+    })
+}
+
+/// The data of a service that erasing the node with this status would destroy.
+pub(super) fn lost_with(node_id: &str, own: &StatusWithTrials) -> Option<Loss> {
+    let what = |name: &str| format!("has data of {name} that no other node has");
+    let has_copy = |name: &&String| own.own_data.iter().any(|services| services[*name].has_copy);
+    if let Some(name) = served_by(own, node_id).find(has_copy).map(|name| printable(name)) {
+        let next = format!("run `orama service move {name} --to NODE --yes`, or force it and lose the data");
+        return Some(Loss { what: what(&name), next });
     }
     let name = match &own.own_data {
         Some(services) => services.iter().find(|(_, data)| data.has_copy)?.0,
@@ -51,13 +64,16 @@ pub(super) fn lost_with(own: &StatusWithTrials) -> Option<Loss> {
         })?,
     };
     Some(Loss {
-        what: format!("has data of {} that no other node has", printable(name)),
+        what: what(&printable(name)),
         next: "move it or give it up as in docs/operate/own-data.md, or force it and lose the data".into(),
     })
 }
 
-/// The services whose connections go to this node's copy, according to `status`.
+/// The services whose home this node is, or whose connections go to its copy, according to `status`.
 pub fn served_by<'a>(status: &'a StatusWithTrials, node_id: &'a str) -> impl Iterator<Item = &'a String> {
-    let services = status.own_data.iter().flatten();
-    services.filter(move |(_, data)| data.served_by.as_deref() == Some(node_id)).map(|(name, _)| name)
+    let is_here = move |data: &OwnData| {
+        let home = data.home.as_ref().filter(|_| !data.is_home_gone);
+        home.into_iter().chain(&data.served_by).any(|id| id == node_id)
+    };
+    status.own_data.iter().flatten().filter(move |(_, data)| is_here(data)).map(|(name, _)| name)
 }

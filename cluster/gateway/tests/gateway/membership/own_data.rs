@@ -84,6 +84,54 @@ async fn a_leave_that_waits_for_data_does_not_end_when_the_node_reboots() {
 }
 
 #[actix_web::test]
+async fn what_a_node_alone_had_holds_its_leave_after_it_is_locked_and_the_gateway_restarts() {
+    for (reported, why) in [
+        (json!({ "own_data": { "db": { "has_copy": true } } }), "has data of db"),
+        (json!({ "named_alarms": [{ "name": "fork-rqlite", "text": "forked" }] }), "has writes to rqlite"),
+    ] {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        gateway
+            .registry()
+            .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
+            .unwrap();
+        members[0].reports(reported);
+        gateway.run().await;
+        assert_ne!(leave(&gateway, 5, false).await.0, 200);
+        gateway.stop().await;
+        members[0].reports(json!({}));
+        members[0].is_locked(None);
+        gateway.run().await;
+        let (status, body) = leave(&gateway, 5, false).await;
+        assert!(status != 200 && body.to_string().contains(why), "{status}: {body}");
+        assert!(members[0].commands().is_empty());
+    }
+}
+
+#[actix_web::test]
+async fn a_fork_that_a_visit_has_seen_keeps_a_locked_node_from_leaving() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    members[0].reports(json!({ "named_alarms": [{ "name": "fork-rqlite", "text": "forked" }] }));
+    gateway.run().await;
+    let is_stored = async || gateway.registry().records::<Value>("only-writes:").unwrap().pop_first();
+    eventually("the record of the fork", is_stored).await;
+    members[0].is_locked(None);
+    members[0].reports(json!({}));
+    assert_refused(&gateway, 5, "has writes to rqlite").await;
+}
+
+#[actix_web::test]
+async fn the_home_is_told_to_move_its_data_and_counts_while_its_connections_are_closed() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    for (member, has_copy) in members.iter().zip([true, false]) {
+        member.reports(json!({ "own_data": { "db": { "has_copy": has_copy, "home": id(&gateway, 5) } } }));
+    }
+    gateway.run().await;
+    assert_refused(&gateway, 5, "`orama service move db --to NODE --yes`").await;
+    members[0].stop().await;
+    assert_refused(&gateway, 5, "has the data of db, and is locked or unreachable").await;
+}
+
+#[actix_web::test]
 async fn the_report_names_the_node_that_serves_unreplicated_data_even_when_it_is_dead() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
     let served = json!({ "served_by": id(&gateway, 5) });
@@ -92,7 +140,8 @@ async fn the_report_names_the_node_that_serves_unreplicated_data_even_when_it_is
         .reports(json!({ "own_data": { "db": served, "<b>": served, "closed": {}, "other": invented } }));
     gateway.run().await;
     members[0].stop().await;
-    let expected = json!([{ "service": "db", "node_id": id(&gateway, 5) }]);
+    let expected = json!([{ "service": "db", "node_id": id(&gateway, 5), "bytes": null, "backed_up_at": null,
+        "backup_age_seconds": null }]);
     assert_eq!(gateway.get("/v1/fleet/report").await.1["data_nodes"], expected);
 }
 

@@ -1,0 +1,79 @@
+//! What each node last said that it alone has. The registry keeps it, since a locked node no longer says so, and the
+//! leader may change meanwhile.
+
+use std::sync::Arc;
+
+use orama_protocol::agent::Status;
+use orama_protocol::states::NodePhase;
+
+use super::Membership;
+use super::own_data::{self, Loss};
+use crate::clients::sql::{SqlError, default_if_damaged};
+use crate::registry::{Blocking as _, Node};
+
+#[derive(Clone, Copy)]
+pub(super) enum Kind {
+    /// As of the last visit.
+    Fork,
+    /// As of the last time that the node was asked to leave.
+    OwnData,
+}
+
+impl Kind {
+    const ALL: [Self; 2] = [Self::Fork, Self::OwnData];
+
+    fn record(self, node: &Node) -> String {
+        match self {
+            Self::Fork => format!("only-writes:{}", node.public_key),
+            Self::OwnData => format!("only-data:{}", node.public_key),
+        }
+    }
+}
+
+impl Membership {
+    pub(super) async fn reported_loss(self: &Arc<Self>, node: &Node) -> Result<Option<Loss>, SqlError> {
+        let [fork, data] = Kind::ALL.map(|kind| kind.record(node));
+        self.store(move |this| Ok(this.stored_loss(&fork)?.or(this.stored_loss(&data)?))).await
+    }
+
+    fn stored_loss(&self, record: &str) -> Result<Option<Loss>, SqlError> {
+        default_if_damaged(self.registry.record(record))
+    }
+
+    pub(super) async fn note_loss(
+        self: &Arc<Self>,
+        node: &Node,
+        kind: Kind,
+        loss: Option<Loss>,
+    ) -> Result<(), SqlError> {
+        let record = kind.record(node);
+        self.store(move |this| match &loss {
+            _ if this.stored_loss(&record)? == loss => Ok(()),
+            Some(loss) => this.registry.set_record(&record, loss),
+            None => this.registry.remove_record(&record),
+        })
+        .await
+    }
+
+    /// Best effort, since no other node will have this WireGuard key.
+    pub(super) async fn forget_losses(self: &Arc<Self>, node: &Node) {
+        self.forks_noted.lock().await.remove(&node.public_key);
+        for kind in Kind::ALL {
+            if let Err(error) = self.note_loss(node, kind, None).await {
+                tracing::debug!(node_id = node.node_id, %error, "cannot remove a record of a former node");
+            }
+        }
+    }
+
+    /// Records a fork when a visit first shows it, and its end. A node that is not running may not know of one yet.
+    pub(super) async fn note_fork(self: &Arc<Self>, node: &Node, status: &Status) -> Result<(), SqlError> {
+        let fork = own_data::fork(status);
+        let is_noted = self.forks_noted.lock().await.get(&node.public_key) == Some(&fork);
+        if is_noted || (fork.is_none() && status.phase != NodePhase::Running) {
+            return Ok(());
+        }
+        self.note_loss(node, Kind::Fork, fork.clone()).await?;
+        self.forks_noted.lock().await.insert(node.public_key.clone(), fork);
+        Ok(())
+    }
+}
