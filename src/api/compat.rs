@@ -74,6 +74,7 @@ impl From<Node> for NodeContext {
             boot_id,
             booted_seconds,
             volume_root,
+            programs: Default::default(),
         }
     }
 }

@@ -38,6 +38,7 @@ pub(crate) fn node() -> NodeContext {
         boot_id: "this boot".into(),
         booted_seconds: 0.0,
         volume_root: PathBuf::new(),
+        programs: Default::default(),
     }
 }
 

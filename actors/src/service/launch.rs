@@ -118,7 +118,7 @@ impl LaunchThread {
     }
 }
 
-fn pipe_pair() -> std::io::Result<(pipe::Receiver, OwnedFd)> {
+pub(super) fn pipe_pair() -> std::io::Result<(pipe::Receiver, OwnedFd)> {
     // Only the read end is made non-blocking, by tokio. Services expect a blocking stdout.
     let (reader, writer) = nix::unistd::pipe2(OFlag::O_CLOEXEC)?;
     Ok((pipe::Receiver::from_owned_fd(reader)?, writer))

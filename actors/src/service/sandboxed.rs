@@ -3,6 +3,7 @@
 //! data folders only after the mount. Its seccomp watcher handles refused calls for as long as the agent
 //! runs.
 
+mod backup;
 mod division;
 mod filesystem;
 mod limits;
@@ -21,10 +22,11 @@ use orama_runtime::Task;
 use orama_sandbox::{Outcome, Preparation, Prepared, Running, Step, Watcher};
 
 use self::limits::Limits;
+use super::programs::{is_empty, note_exports, room_alarm};
 use super::quota::Account;
 use super::seat::{self, Seat};
 use crate::facts::Facts;
-use crate::ports::{Child, Exit, LaunchFailure, Launcher, Usage};
+use crate::ports::{BackupRunner, Child, Exit, LaunchFailure, Launcher, Usage};
 use crate::supervise::lock;
 
 /// Whether a process exited with 0 before it was signalled. The exit or the first signal sets it,
@@ -76,14 +78,22 @@ impl SandboxLauncher {
         Self { has_own_kernel: false, ..self }
     }
 
-    fn ready(&self, service: &str) -> Result<(Arc<Policy>, Ready), LaunchFailure> {
+    /// Returns the service's current profile, before this node adjusts its limits.
+    fn written(&self, service: &str) -> Result<Arc<Policy>, LaunchFailure> {
         let policy = self.facts.policy(service).or_else(|| self.policies.get(service).cloned());
-        let written = policy.ok_or_else(|| LaunchFailure("it has no profile".into()))?;
+        policy.ok_or_else(|| LaunchFailure("it has no profile".into()))
+    }
+
+    fn ready(&self, service: &str) -> Result<(Arc<Policy>, Ready), LaunchFailure> {
+        let written = self.written(service)?;
         let policy = &(lock(&self.limits).adjust)(Arc::clone(&written));
         if !policy.filesystem.writable.is_empty() && !self.facts.node().volume_ready {
             return Err(LaunchFailure("it writes to the volume, which is not open".into()));
         }
         self.finish_step(service)?;
+        note_exports(&self.facts, &self.volume_root, policy, || {
+            policy.data_dir().is_some_and(|it| is_empty(it))
+        });
         let mut variables =
             self.facts.variables().ok_or_else(|| LaunchFailure("the node is not enrolled yet".into()))?;
         let seat = Seat::of(service, &self.volume_root);
@@ -212,7 +222,17 @@ impl Launcher for SandboxLauncher {
         if self.facts.node().volume_ready {
             filesystem::report(&self.facts, &self.volume_root);
             lock(&self.limits).tend();
+            for policy in self.policies.values() {
+                note_exports(&self.facts, &self.volume_root, policy, || false);
+                if policy.backup.is_some() && !self.facts.runs_here(&policy.name) {
+                    self.facts.clear_alarm(&room_alarm(&policy.name));
+                }
+            }
         }
+    }
+
+    fn backup_runner(&self) -> Option<&dyn BackupRunner> {
+        Some(self)
     }
 }
 

@@ -3,8 +3,10 @@
 //! `orama_volume::DataVolume`.
 
 use std::collections::BTreeMap;
+use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::Path;
 
 use futures_util::future::LocalBoxFuture;
 use orama_config::Config;
@@ -13,6 +15,7 @@ use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use orama_protocol::peers::Reach;
 use orama_protocol::update::FailedBoot;
 use orama_release::{Manifest, ReadAt};
+use orama_sandbox::GoOn;
 
 /// The console on which the operator follows the node. Only `secret_line` may be given a secret.
 pub trait Console: Send + Sync {
@@ -93,6 +96,34 @@ pub trait Launcher: Send + Sync {
     /// Applies changed settings to the running services, and checks the volume. The launch thread calls this
     /// every few seconds.
     fn tend(&self) {}
+
+    /// Returns `None` if this launcher cannot run export and import programs.
+    fn backup_runner(&self) -> Option<&dyn BackupRunner> {
+        None
+    }
+}
+
+/// Runs the programs of a profile's `[backup]` table, with their messages going to `log`. Any thread may call it.
+/// A call blocks until the program has ended, and kills it once `go_on` fails.
+pub trait BackupRunner {
+    /// What this has written to `output` is complete only if it succeeds.
+    fn export(
+        &self,
+        service: &str,
+        log: OwnedFd,
+        output: &mut dyn Write,
+        go_on: GoOn<'_>,
+    ) -> std::io::Result<()>;
+
+    /// Builds a new data folder from `input`, at its usual path below `scratch`.
+    fn import(
+        &self,
+        service: &str,
+        log: OwnedFd,
+        scratch: &Path,
+        input: &mut dyn Read,
+        go_on: GoOn<'_>,
+    ) -> std::io::Result<()>;
 }
 
 /// A message that says why a service could not be started.

@@ -1,11 +1,17 @@
-//! The `[backup]` section: how the gateway exports and imports a service's data. It names ports and paths only, as
-//! the gateway always connects to the node's mesh address. A service without an export has its files copied.
+//! The `[backup]` section: how the gateway exports and imports a service's data. It names no host, as the
+//! gateway always connects to the node's mesh address. A service without an export has its files copied.
+
+mod programs;
 
 use std::fmt;
 use std::num::NonZeroU16;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+pub(crate) use self::programs::RawPrograms;
+pub use self::programs::{BackupPrograms, Command};
+use crate::spanned::Spanned;
 
 const PATH_LIMIT_BYTES: usize = 200;
 /// The services of OramaOS that have data. Backups hold all of it that matters, with or without a section.
@@ -36,18 +42,62 @@ pub enum BackupFormat {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[serde(try_from = "Section")]
+#[schemars(rename = "Backup")]
+pub(crate) struct RawBackup {
+    pub backup: Backup,
+    #[schemars(skip)]
+    pub programs: Option<RawPrograms>,
+}
+
+impl std::ops::Deref for RawBackup {
+    type Target = Backup;
+
+    fn deref(&self) -> &Backup {
+        &self.backup
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+#[schemars(rename = "BackupFormat")]
+enum Format {
+    /// A SQLite file, through rqlite's API.
+    Rqlite,
+    /// The pins of ipfs-cluster and kubo, and one CAR file for each.
+    IpfsCluster,
+    /// Whatever `export` returns and `import` accepts.
+    Http,
+    /// The data folder on each node, copied while the service is stopped.
+    Files,
+    /// What the program `export` writes while the service runs, and `import` reads into a new data folder.
+    Programs,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "a path, or a list of a program and its arguments")]
+#[schemars(inline)]
+enum Transfer {
+    Path(String),
+    Command(Vec<String>),
+}
+
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Section {
     /// How the data is exported and imported.
-    format: BackupFormat,
+    format: Format,
     /// Port of the service's HTTP API on the mesh address. The gateway logs in as `gateway`, with ${secret}.
     port: Option<NonZeroU16>,
     /// For ipfs-cluster: the port of kubo's RPC API.
     content_port: Option<NonZeroU16>,
-    /// For http: the path from which a GET returns all data.
-    export: Option<String>,
-    /// For http: the path at which a POST replaces all data, atomically and on every node.
-    import: Option<String>,
+    /// For http: the path from which a GET returns all data. For programs: the command that writes it to stdout.
+    export: Option<Spanned<Transfer>>,
+    /// For http: the path at which a POST replaces all data, atomically and on every node. For programs: the command that reads an export from stdin.
+    import: Option<Spanned<Transfer>>,
+    /// For programs: an export or import that takes longer is killed, and has failed. Default 21600.
+    #[schemars(range(min = 1, max = 86_400))]
+    timeout_seconds: Option<Spanned<i64>>,
 }
 
 impl crate::Policy {
@@ -58,11 +108,6 @@ impl crate::Policy {
     /// Whether its `[cluster]` table makes the instances one group.
     pub fn is_replicated(&self) -> bool {
         !self.cluster.join.is_empty() || self.cluster.membership.is_some()
-    }
-
-    /// Whether each instance has data that matters, and that no other instance has.
-    pub fn has_unshared_data(&self) -> bool {
-        self.backup.as_ref().is_some_and(|it| it.format == BackupFormat::Files) && !self.is_replicated()
     }
 
     /// Refuses to set aside the data of a service that has none, or whose data other nodes rely on.
@@ -98,36 +143,75 @@ impl BackupFormat {
 impl TryFrom<Section> for Backup {
     type Error = String;
 
-    fn try_from(Section { format, port, content_port, export, import }: Section) -> Result<Self, String> {
+    fn try_from(section: Section) -> Result<Self, String> {
+        RawBackup::try_from(section).map(|raw| raw.backup)
+    }
+}
+
+impl TryFrom<Section> for RawBackup {
+    type Error = String;
+
+    fn try_from(section: Section) -> Result<Self, String> {
+        let Section { format, port, content_port, export, import, timeout_seconds } = section;
+        let has_programs = format == Format::Programs;
+        let format = match format {
+            Format::Rqlite => BackupFormat::Rqlite,
+            Format::IpfsCluster => BackupFormat::IpfsCluster,
+            Format::Http => BackupFormat::Http,
+            Format::Files | Format::Programs => BackupFormat::Files,
+        };
         for (key, given, needed) in [
             ("port", port.is_some(), format != BackupFormat::Files),
             ("content_port", content_port.is_some(), format == BackupFormat::IpfsCluster),
-            ("export", export.is_some(), format == BackupFormat::Http),
-            ("import", import.is_some(), format == BackupFormat::Http),
+            ("export", export.is_some(), format == BackupFormat::Http || has_programs),
+            ("import", import.is_some(), format == BackupFormat::Http || has_programs),
+            ("timeout_seconds", timeout_seconds.is_some() && !has_programs, false),
         ] {
             if given != needed {
                 let verb = if needed { "needs" } else { "takes no" };
-                return Err(format!("[backup] with format \"{}\" {verb} `{key}`", format.name()));
+                let name = if has_programs { "programs" } else { format.name() };
+                return Err(format!("[backup] with format \"{name}\" {verb} `{key}`"));
             }
         }
-        let is_path = |path: &String| {
-            path.starts_with('/')
-                && path.len() <= PATH_LIMIT_BYTES
-                && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'$')
-        };
-        if !export.iter().chain(&import).all(is_path) {
-            return Err(format!(
-                "[backup] export and import must be paths such as \"/export\", of at most {PATH_LIMIT_BYTES} \
-                 ASCII characters without spaces or variables"
-            ));
+        let (port, content_port) = (port.map_or(0, NonZeroU16::get), content_port.map(NonZeroU16::get));
+        let (mut backup, mut programs) =
+            (Backup { format, port, content_port, export: None, import: None }, None);
+        match export.zip(import) {
+            Some((export, import)) if has_programs => {
+                programs = Some(RawPrograms {
+                    export: command(&export)?,
+                    import: command(&import)?,
+                    timeout_seconds,
+                });
+            }
+            Some((export, import)) => {
+                (backup.export, backup.import) = (Some(path(&export)?), Some(path(&import)?))
+            }
+            None => {}
         }
-        Ok(Self {
-            format,
-            port: port.map_or(0, NonZeroU16::get),
-            content_port: content_port.map(NonZeroU16::get),
-            export,
-            import,
-        })
+        Ok(Self { backup, programs })
+    }
+}
+
+fn command(transfer: &Spanned<Transfer>) -> Result<Vec<Spanned<String>>, String> {
+    match transfer.get_ref() {
+        Transfer::Command(words) if !words.is_empty() => {
+            Ok(words.iter().map(|word| transfer.with(word.clone())).collect())
+        }
+        _ => Err("[backup] export and import must each list a program and its arguments".into()),
+    }
+}
+
+fn path(transfer: &Spanned<Transfer>) -> Result<String, String> {
+    let is_plain = |path: &str| path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'$');
+    match transfer.get_ref() {
+        Transfer::Path(path) if path.starts_with('/') && path.len() <= PATH_LIMIT_BYTES && is_plain(path) => {
+            Ok(path.clone())
+        }
+        _ => Err(format!(
+            "[backup] export and import must be paths such as \"/export\", of at most {PATH_LIMIT_BYTES} \
+             ASCII characters without spaces or variables"
+        )),
     }
 }
 

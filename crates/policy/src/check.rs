@@ -14,7 +14,9 @@ use crate::fields::{MAX_ENTRIES, bounded, number, one_of, seconds, service_name,
 use crate::names::{self, Capability, Signal};
 use crate::spec::{CgroupLimits, Namespaces, Restart, Rlimit, Spec, Stop};
 use crate::template::Template;
-use crate::{Job, OwnRoot, Policy, SCHEMA_VERSION, Scaling, Sets, StepOptions, Tls, raw};
+use crate::{
+    BackupPrograms, Job, OwnRoot, Policy, SCHEMA_VERSION, Scaling, Sets, State, StepOptions, Tls, raw,
+};
 
 /// Open files unless the policy says otherwise: enough for a busy server, and few against [`crate::LOCAL_PORTS`].
 const DEFAULT_NOFILE: u64 = 8192;
@@ -23,12 +25,14 @@ pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<
     let mut raw: raw::File = deserialize(file, text)?;
     let mut report = Report::new(file, text);
     let (root, steps) = (OwnRoot::check(&mut report, &raw), StepOptions::check(&mut report, &raw));
-    let job = Job::check(&mut report, &raw);
+    let (job, state) = (Job::check(&mut report, &raw), State::check(&mut report, &raw));
+    let backup_programs = BackupPrograms::check(&mut report, &raw);
     let tls = raw.tls.take();
-    let is_disposable = raw.filesystem.disposable.unwrap_or(false);
+    let is_disposable = raw.filesystem.disposable.unwrap_or(false) || state == Some(State::Stateless);
     let spec = spec(&mut report, raw, sets);
     let tls = tls.map(|tls| Tls::check(&mut report, &tls, &spec));
-    report.finish().map(|()| Policy(spec, crate::Additions { tls, is_disposable, root, steps, job }))
+    let additions = crate::Additions { tls, is_disposable, root, steps, job, state, backup_programs };
+    report.finish().map(|()| Policy(spec, additions))
 }
 
 fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
@@ -47,8 +51,10 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
     }
     let copies_files = raw.backup.as_ref().is_some_and(|backup| backup.format == crate::BackupFormat::Files);
     if copies_files && (filesystem.writable.len() != 1 || !raw.cluster.join.is_empty()) {
-        let what =
-            "[backup] with format \"files\" needs exactly one writable path, and no `join` in [cluster]";
+        let format = if raw.backup.iter().any(|it| it.programs.is_some()) { "programs" } else { "files" };
+        let what = format!(
+            "[backup] with format \"{format}\" needs exactly one writable path, and no `join` in [cluster]"
+        );
         report.add(raw.name.span(), what);
     }
     Spec {
@@ -71,7 +77,7 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
         prepare: running::prepare(report, &raw.prepare, &filesystem),
         readiness: running::readiness(report, &raw.readiness, has_data),
         start_waits: running::start_waits(report, &raw.readiness),
-        backup: raw.backup,
+        backup: raw.backup.map(|raw| raw.backup),
         liveness: running::liveness(report, &raw.liveness, has_data),
         restart: restart(report, &raw.restart),
         stop: stop(report, &raw.stop),

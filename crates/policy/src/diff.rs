@@ -189,10 +189,15 @@ impl Changes {
 
 fn additions(changes: &mut Changes, old: &Policy, new: &Policy) {
     // [tls] is compared with the openings, and `disposable` only silences a warning.
-    let crate::Additions { tls: _, is_disposable: _, root, steps, job } = &new.1;
+    let crate::Additions { tls: _, is_disposable: _, root, steps, job, state, backup_programs } = &new.1;
     changes.subject = "life";
     let schedule = |job: Option<crate::Job>| job.map_or_else(|| "none".to_owned(), |job| job.to_string());
     changes.changed("job", &schedule(old.job()), &schedule(*job));
+    let kind = |state: Option<crate::State>| state.map_or("not declared", crate::State::name);
+    changes.changed("state", kind(old.declared_state()), kind(*state));
+    let programs =
+        |it: Option<&crate::BackupPrograms>| it.map_or_else(|| "none".to_owned(), ToString::to_string);
+    changes.changed("backup programs", &programs(old.backup_programs()), &programs(backup_programs.as_ref()));
     let has_other_options = old.binary == new.binary && old.step_options() != steps;
     changes.differs("prepare steps", old.prepare == new.prepare && has_other_options);
 

@@ -51,6 +51,8 @@ pub fn explain(policy: &Policy) -> Vec<Section> {
 
 fn additions(policy: &Policy) -> Vec<String> {
     let mut lines = Vec::from_iter(policy.job().map(|job| format!("as a job that {job}")));
+    lines.extend(policy.declared_state().map(|state| format!("with the state `{}`", state.name())));
+    lines.extend(policy.backup_programs().map(|programs| format!("with data that is {programs}")));
     lines.extend(policy.credentials().iter().map(|name| format!("with the credential {name}")));
     if let Some(root) = policy.own_root() {
         lines.push(format!(

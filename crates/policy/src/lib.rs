@@ -34,12 +34,13 @@ mod sets;
 mod space;
 mod spanned;
 mod spec;
+mod state;
 mod template;
 mod verdict;
 
 use std::ops::Deref;
 
-pub use backup::{Backup, BackupFormat};
+pub use backup::{Backup, BackupFormat, BackupPrograms, Command};
 pub use call::{Call, Shape, address_argument, path_arguments};
 pub use cluster_secret::{ClusterSecret, Common, OtherNode};
 pub use credentials::is_credential_name;
@@ -62,6 +63,7 @@ pub use spec::{
     CgroupLimits, Cluster, Filesystem, Firewall, Landlock, LandlockMode, Liveness, Membership, Namespaces,
     Prepare, PrivateFile, Probe, RaftPeers, Readiness, Restart, Rlimit, Spec, Stop,
 };
+pub use state::State;
 pub use template::{JoinAs, Template, Variable, Variables};
 pub use verdict::{Consequence, NearMiss, Verdict, always};
 
@@ -93,6 +95,8 @@ struct Additions {
     root: Option<OwnRoot>,
     steps: Vec<StepOptions>,
     job: Option<Job>,
+    state: Option<State>,
+    backup_programs: Option<BackupPrograms>,
 }
 
 impl Policy {

@@ -6,6 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::backup::RawPrograms;
 use crate::error::Report;
 use crate::fields::{bounded, shown_path};
 use crate::spanned::Spanned;
@@ -76,7 +77,7 @@ impl OwnRoot {
         hidden.extend(file.filesystem.writable.iter().map(|path| PathBuf::from(path.get_ref())));
         let root = Self { folder, programs, hidden };
         let of_steps = file.prepare.iter().filter_map(|step| step.get_ref().program.as_ref());
-        for text in raw.programs.iter().chain(of_steps).chain([&file.binary]) {
+        for text in raw.programs.iter().chain(of_steps).chain(RawPrograms::of(file)).chain([&file.binary]) {
             if root.hides(Path::new(text.get_ref())) {
                 report.add(text.span(), "this program lies in a path that is omitted, writable or replaced");
             }
@@ -131,8 +132,9 @@ impl Policy {
         &self.1.steps
     }
 
-    /// The programs that the agent starts: the binary, and those of the steps.
+    /// The programs that the agent starts: the binary, those of the steps, and those of `[backup]`.
     pub fn started_programs(&self) -> impl Iterator<Item = &PathBuf> {
-        [&self.binary].into_iter().chain(self.1.steps.iter().map(|step| &step.program))
+        let of_backup = self.1.backup_programs.iter().flat_map(|it| [&it.export.program, &it.import.program]);
+        [&self.binary].into_iter().chain(self.1.steps.iter().map(|step| &step.program)).chain(of_backup)
     }
 }

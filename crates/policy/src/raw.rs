@@ -53,6 +53,8 @@ pub(crate) struct File {
     #[serde(default)]
     #[schemars(length(max = 256))]
     pub after: Vec<Text>,
+    /// What kind of data it has. Without this field, [cluster] or [backup] decide, and no instance is kept from running.
+    pub state: Option<Spanned<crate::State>>,
     /// Who it runs as.
     pub user: Spanned<User>,
     /// A folder that is its whole file system, with its own C library, interpreter and helper programs.
@@ -81,7 +83,7 @@ pub(crate) struct File {
     #[serde(default)]
     pub cluster: Cluster,
     /// How the gateway backs it up and restores it; without this section it does not.
-    pub backup: Option<crate::Backup>,
+    pub backup: Option<crate::backup::RawBackup>,
     /// How it is told to read its configuration again; without this section it cannot.
     pub reload: Option<Reload>,
     /// What it sees of the file system.

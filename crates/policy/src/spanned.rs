@@ -15,6 +15,11 @@ impl<T> Spanned<T> {
         self.0.get_ref()
     }
 
+    /// Another value, whose errors are reported at this one's place.
+    pub(crate) fn with<U>(&self, value: U) -> Spanned<U> {
+        Spanned(toml::Spanned::new(self.span(), value))
+    }
+
     /// In bytes.
     pub(crate) fn span(&self) -> Range<usize> {
         self.0.span()

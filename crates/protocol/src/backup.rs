@@ -33,6 +33,8 @@ pub const UNPLACED_FILES_FORMAT: &str = "files-unplaced";
 pub const EXPORT_FORMAT: &str = "export";
 /// Most of such a tar file in one request to an agent or its response.
 pub const FILES_PIECE_BYTES: usize = 4 << 20;
+/// The longest that an export or import may take, with an hour to check and sync the data.
+pub const PROGRAM_LIMIT: std::time::Duration = std::time::Duration::from_secs(25 * 3600);
 /// Name and format of the part that holds the [`Dump`].
 pub const REGISTRY_PART: &str = "registry";
 /// A table of the [`Dump`] with service, name and value of each credential, for a restore into another cluster.
@@ -119,6 +121,21 @@ pub enum FilesStep {
     /// Replaces the data with the tar file's content while the service is stopped.
     Switch,
     Discard,
+}
+
+/// The response to every [`FilesStep`] but `read`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct FilesReply {
+    /// For `pack`. An export has no size or hash yet.
+    #[serde(flatten)]
+    pub part: Option<Part>,
+    /// For `pack`: why the export program was not used. For `discard`: why the last backup could not be restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+    /// For `check`: the agent knows the options `export` and `unplaced`, which 0.5 ignores.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_checked_options: bool,
 }
 
 /// The name of the part with the files that `service` has on the node with this mesh address.
@@ -225,6 +242,24 @@ pub struct BackupStatus {
     /// The key is sealed to a former owner.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub key_outdated: bool,
+}
+
+/// The reply to `GET /v1/backup`.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "BackupStatus")]
+#[non_exhaustive]
+pub struct BackupStatusWithServices {
+    #[serde(flatten)]
+    pub status: BackupStatus,
+    /// By service, when the bucket last got all of its data; RFC 3339, UTC. Older gateways omit it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub services: BTreeMap<String, String>,
+}
+
+impl BackupStatusWithServices {
+    pub fn new(status: BackupStatus, services: BTreeMap<String, String>) -> Self {
+        Self { status, services }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

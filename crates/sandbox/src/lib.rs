@@ -24,7 +24,7 @@ mod template;
 pub mod trial;
 mod watch;
 
-pub use archive::{Archive, GoOn};
+pub use archive::{Archive, Digests, GoOn, Move};
 pub use cgroup::Cgroup;
 pub use copies::DataCopies;
 pub use datadir::write_private;
@@ -32,7 +32,7 @@ pub use error::{PrepareError, SpawnError, Stage};
 pub use filter::{Answer, Filter};
 pub use landlock::{Fence, Missing};
 pub use orama_policy::{Call, Policy, Variables};
-pub use prepare::{Preparation, Prepared, Step, Streams, prepare, prepare_in};
+pub use prepare::{Oversight, Preparation, Prepared, Step, Streams, prepare, prepare_in};
 pub use refusal::{Outcome, Refusal, Seen};
 pub use root::own::locate_in_root;
 pub use running::Running;

@@ -1,5 +1,7 @@
 //! What a start needs and that is the same for every start of a service: paths, filter, limits, identity.
 
+mod backup;
+
 use std::ffi::{CString, OsStr};
 use std::fs;
 use std::os::fd::OwnedFd;
@@ -13,6 +15,7 @@ use orama_policy::{
 };
 use zeroize::Zeroizing;
 
+pub use self::backup::Oversight;
 use crate::cgroup::Cgroup;
 use crate::error::{PrepareError, SpawnError, Stage};
 use crate::filter::Filter;
@@ -86,6 +89,8 @@ pub struct Preparation<'a> {
     audit: bool,
     trace: bool,
     imitates_node: bool,
+    /// The service may be running, so its folders and files are left as they are.
+    is_beside_service: bool,
     common: Option<&'a Common>,
 }
 
@@ -114,6 +119,7 @@ impl<'a> Preparation<'a> {
             audit: false,
             trace: false,
             imitates_node: false,
+            is_beside_service: false,
             common: None,
         }
     }
@@ -244,6 +250,9 @@ impl Preparation<'_> {
             Vec::from_iter(policy.filesystem.writable.iter().map(|path| root::backing(self.data, path)));
         let failed = |path: &PathBuf, source| PrepareError::DataDirectory { path: path.clone(), source };
         let record = StepRecord::of(folders.clone());
+        if self.is_beside_service {
+            return Ok(record);
+        }
         if let Some(first) = folders.first() {
             record.recover().map_err(|source| failed(first, source))?;
         }
@@ -290,7 +299,7 @@ impl Preparation<'_> {
     }
 
     fn files(&self) -> Result<Vec<(PathBuf, Zeroizing<String>)>, PrepareError> {
-        if self.policy.files.is_empty() {
+        if self.policy.files.is_empty() || self.is_beside_service {
             return Ok(Vec::new());
         }
         let common = self.common.ok_or(PrepareError::NoSecret)?;

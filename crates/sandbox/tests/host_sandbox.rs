@@ -1,6 +1,8 @@
 //! The sandbox for real, as root: a probe is started in it and says what it can and cannot do.
 //! Needs a mounted cgroup v2 hierarchy. Limits whose controller is missing there must be refused by name.
 
+#[path = "host_sandbox/backup_programs.rs"]
+mod backup_programs;
 #[path = "host_sandbox/grants.rs"]
 mod grants;
 #[path = "host_sandbox/limits.rs"]

@@ -23,6 +23,12 @@ fn main() -> ExitCode {
         ["write", paths @ ..] => {
             paths.iter().for_each(|path| print(path, fs::write(path, "x").map(|()| 1)));
         }
+        ["store", path] => {
+            print(
+                path,
+                fs::File::create(path).and_then(|mut file| io::copy(&mut io::stdin(), &mut file)).map(|_| 1),
+            );
+        }
         ["rename", from, to] => print("rename", fs::rename(from, to).map(|()| 0)),
         ["connect", address] => print("connect", std::net::TcpStream::connect(address).map(|_| 0)),
         ["listen", address] => print("listen", std::net::TcpListener::bind(address).map(|_| 0)),

@@ -39,6 +39,10 @@ impl Output {
         if !self.is_closed() {
             let _ = tokio::time::timeout(LAST_WORDS_WAIT, ended).await;
         }
+        self.last_line()
+    }
+
+    pub(crate) fn last_line(&self) -> String {
         lock(&self.last_line).clone()
     }
 

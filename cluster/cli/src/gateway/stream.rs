@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::{CALL_TIMEOUT, CallError, Gateway, Headers, with_headers};
 
-/// After an upload, for a service to store and read back the last of it.
-const STAGE_LIMIT: Duration = Duration::from_secs(3600);
+/// After an upload, for a service to store and read back the last of it, or to import all of it.
+const STAGE_LIMIT: Duration = orama_protocol::backup::PROGRAM_LIMIT;
 
 /// Frames as they arrive.
 pub struct Frames {

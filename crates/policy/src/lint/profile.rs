@@ -35,7 +35,7 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
 
 fn backup(list: &mut Findings<'_>, profile: &Profile<'_>) {
     if let Some(folder) = profile.raw.filesystem.writable.first().filter(|_| profile.policy.lacks_backup()) {
-        let failover = match profile.policy.is_replicated() {
+        let failover = match profile.policy.state() != crate::State::Stateless {
             true => "",
             false => ", and connections fail over between the nodes' separate copies of it",
         };
@@ -43,7 +43,7 @@ fn backup(list: &mut Findings<'_>, profile: &Profile<'_>) {
             "no-backup",
             folder.span(),
             format!("no [backup] table: backups leave this data out{failover}"),
-            "add [backup] with format = \"files\", or `disposable = true` to [filesystem] if it can be lost",
+            "set `state = \"one-copy\"` and add [backup], or set `state = \"stateless\"` if the data can be lost",
         );
     }
 }

@@ -152,6 +152,9 @@ fn with(section: &str, field: &str, number: i64) -> String {
         ("restart", "maximum_ms") => "initial_ms = 10\n",
         ("backup", "port") => "format = \"rqlite\"\n",
         ("backup", "content_port") => "format = \"ipfs-cluster\"\nport = 1\n",
+        ("backup", "timeout_seconds") => {
+            "format = \"programs\"\nexport = [\"/opt/probe\"]\nimport = [\"/opt/probe\"]\n"
+        }
         ("tls", _) => "names = [\"app.example\"]\n",
         ("user", "gid") => "uid = 2001\n",
         ("cluster", "raft_port") => {

@@ -48,7 +48,11 @@ impl View {
         });
         let others = fs::read_to_string("/etc/hosts").ok().filter(|text| text.len() <= HOSTS_LIMIT_BYTES);
         let (address, name, others) = (&variables.wg_ip, &spec.hostname, others.unwrap_or_default());
-        let hosts = format!("127.0.0.1 localhost\n{address} {name}\n{address} node.orama.internal\n{others}");
+        let mut hosts =
+            format!("127.0.0.1 localhost\n{address} {name}\n{address} node.orama.internal\n{others}");
+        // A service whose password it has is taken to run on this machine too.
+        let used = BTreeSet::from_iter(spec.files.iter().filter_map(|file| file.secret_of.as_ref()));
+        hosts.extend(used.iter().map(|service| format!("\n{address} {service}.orama.internal\n")));
         self.written.insert("/etc/hosts", hosts);
         self.write_accounts(spec);
         self.show_once(Path::new(CA_BUNDLE), Rights::Read)?;

@@ -8,8 +8,8 @@ use std::io::{Error, ErrorKind, Read, Result, Seek as _};
 use orama_backup::pins::Pin;
 use orama_backup::{Checked, context};
 use orama_protocol::backup::{
-    DUMP_LIMIT_BYTES, Dump, FILES_FORMAT, Part, REGISTRY_PART, Restore, Restored, UNPLACED_FILES_FORMAT,
-    split_part,
+    DUMP_LIMIT_BYTES, Dump, EXPORT_FORMAT, FILES_FORMAT, Part, REGISTRY_PART, Restore, Restored,
+    split_format, split_part,
 };
 use zeroize::Zeroizing;
 
@@ -52,11 +52,11 @@ fn refused(why: String) -> Error {
     Error::new(ErrorKind::InvalidInput, why)
 }
 
-/// Returns `None` for a part that holds no files.
+/// Returns `None` for a part that is not a service's data on one node.
 fn folder_of(part: &str, format: &str, services: &Services) -> Option<Result<Folder>> {
-    match format {
-        FILES_FORMAT => Some(services.folder(part)),
-        UNPLACED_FILES_FORMAT => Some(services.unplaced_folder(part)),
+    match split_format(format) {
+        (FILES_FORMAT | EXPORT_FORMAT, false) => Some(services.folder(part)),
+        (FILES_FORMAT | EXPORT_FORMAT, true) => Some(services.unplaced_folder(part)),
         _ => None,
     }
 }
@@ -117,7 +117,7 @@ impl Session {
             })?;
             Staged::Registry(dump)
         } else if let Some(folder) = folder_of(name, &part.format, &self.services).transpose()? {
-            folder.stage(part, data).map(|()| Staged::Files(folder))?
+            folder.stage(part, data, &|| job.check()).map(|()| Staged::Files(folder))?
         } else {
             match self.services.driver(split_part(name).0, &part.format)? {
                 Driver::Files(_) => unreachable!("by its format"),
