@@ -92,12 +92,17 @@ pub fn partition(disk: &Path, name: &str) -> Result<Extent, DiskError> {
 /// Enlarges a fresh image to a data partition of 1 GiB. A node with all services needs that room for a
 /// backup or a downloaded release, and a process node does not grow its partition.
 pub fn enlarge(disk: &Path) -> Result<(), DiskError> {
+    enlarge_to(disk, 1)
+}
+
+/// Like [`enlarge`], for a data partition of this size.
+pub fn enlarge_to(disk: &Path, gibibytes: u64) -> Result<(), DiskError> {
     let failed = |source| DiskError::File { what: "enlarging", path: disk.to_owned(), source };
-    open(disk)?.set_len(5 << 29).map_err(failed)?;
+    open(disk)?.set_len((3 << 29) + (gibibytes << 30)).map_err(failed)?;
     for arguments in [["--relocate", "gpt-bak-std"], ["-N", "4"]] {
         let mut command = sfdisk();
         command.args(arguments).arg(disk);
-        run("sfdisk", command, b",1GiB\n")?;
+        run("sfdisk", command, format!(",{gibibytes}GiB\n").as_bytes())?;
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ mod debian;
 mod examples;
 mod fleet;
 mod names;
+mod postgres;
 mod samples;
 mod scale;
 mod spawn;
@@ -84,6 +85,8 @@ enum What {
     Writes(writes::Arguments),
     /// A backup against `curl | age | rclone rcat`, and the gateway's peak memory. Fails when an aim is missed.
     Backup(backup::Arguments),
+    /// PostgreSQL's backup under load against `pg_dumpall | age | rclone rcat`, its memory, and the stop of a move. Needs root.
+    Postgres(postgres::Arguments),
     /// Connections for a service's public name, against HAProxy. Needs root, and fails when an aim is missed.
     Names,
     /// `orama image customize` against `cp`. Fails when it takes more than twice as long.
@@ -191,6 +194,10 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
         What::Backup(arguments) => {
             backup::run(&Workspace::find()?, arguments)?.then_some(()).ok_or(BenchError::Missed)
         }
+        What::Postgres(arguments) => postgres::run(&Workspace::find()?, arguments)
+            .map_err(BenchError::Examples)?
+            .then_some(())
+            .ok_or(BenchError::Missed),
         What::Names => names::run(&Workspace::find()?)?.then_some(()).ok_or(BenchError::Missed),
         What::Customize(arguments) => customize::run(arguments)?.then_some(()).ok_or(BenchError::Missed),
         What::Actors { count } => Ok(actors::run(&Workspace::find()?, *count)?),

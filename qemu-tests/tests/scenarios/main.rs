@@ -33,6 +33,7 @@ mod memory;
 mod moves;
 mod network_change;
 mod new_laptop;
+mod online_backup;
 mod only_copy;
 mod own_data;
 mod own_gateway;

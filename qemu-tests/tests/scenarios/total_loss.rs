@@ -2,7 +2,7 @@
 //! all rows and files from the wallet and the bucket. A power cut in the new cluster then loses none of them.
 
 #[path = "../../../crates/backup/tests/support/s3.rs"]
-mod s3;
+pub mod s3;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;

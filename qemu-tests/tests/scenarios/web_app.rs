@@ -1,6 +1,6 @@
 //! The Python example keeps rows in PostgreSQL, answers on its public name with a credential, and returns with the
 //! rows after a power cut. On the process backend the cluster has two control-plane nodes and a worker,
-//! and the scenario also sets the data aside, changes a credential and restores a backup.
+//! and the scenario also sets the data aside, changes a credential, moves the database and restores a backup.
 
 use std::fs;
 
@@ -132,13 +132,12 @@ fn enroll_a_worker(owned: &OwnedCluster) {
 
 fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) {
     owned.wait_healthy(3);
-    owned.with_wallet(&["service", "enable", "postgres", "--node", WORKER, "--yes"]).or_fail();
     let volume = owned.fleet.machine(2).inside().logs().with_file_name("");
     let is_on_worker =
         |text| kit::output(std::process::Command::new("grep").args(["-rlF", text]).arg(&volume)).is_ok();
     assert!(!is_on_worker(TOKEN), "the worker does not run the service");
     owned.with_wallet(&["service", "enable", "notes", "--node", WORKER, "--yes"]).or_fail();
-    kit::healthy(owned, WORKER, &SERVICES);
+    kit::healthy(owned, WORKER, &["notes"]);
     assert!(is_on_worker(TOKEN));
 
     let file = kit::path(owned.fleet.folder(), "second");
@@ -162,6 +161,12 @@ fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) 
     answers_with(owned, SECOND_TOKEN, "kept");
 }
 
+fn the_database_moves_to_the_worker(owned: &OwnedCluster) {
+    owned.with_wallet(&["service", "move", "postgres", "--to", WORKER, "--yes"]).or_fail();
+    kit::healthy(owned, WORKER, &SERVICES);
+    answers_with(owned, SECOND_TOKEN, "kept");
+}
+
 fn a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned: &mut OwnedCluster) {
     let [file, disk, registry, value] = ["all.tar", "customized.img", "registry.backup", "second"]
         .map(|name| kit::path(owned.fleet.folder(), name));
@@ -171,6 +176,7 @@ fn a_new_cluster_gets_the_rows_and_credentials_from_a_backup(owned: &mut OwnedCl
     owned.with_wallet(&["service", "credential", "later", "key", "--file", &value, "--yes"]).or_fail();
     owned.with_wallet(&["cluster", "backup", "--output", &registry]).or_fail();
     let status: Value = owned.run(&["backup", "status"], &[0, 1]).or_fail();
+    the_database_moves_to_the_worker(owned);
     owned.fleet.power_cut().or_fail();
     fs::remove_dir_all(owned.fleet.folder().join("orama")).or_fail();
     owned.access.clear();

@@ -75,12 +75,23 @@ fn build(owned: &OwnedCluster, published: &Path, names: &[&str], out: &str, more
 
 /// Adds the services to the published image, boots all machines from it and enrolls the first.
 pub fn boot(owned: &mut OwnedCluster, published: &Path, names: &[&str], machines: usize) {
+    boot_with_room(owned, published, names, machines, 1);
+}
+
+/// Like [`boot`], with data partitions of this size.
+pub fn boot_with_room(
+    owned: &mut OwnedCluster,
+    published: &Path,
+    names: &[&str],
+    machines: usize,
+    gibibytes: u64,
+) {
     let folder = owned.fleet.folder().to_owned();
     let (image, disk) = (build(owned, published, names, "image", &[]), path(&folder, "customized.img"));
     let customize =
         ["image", "customize", &image, "--owner", &owner(), "--update-url", UPDATE_URL, "--out", &disk];
     owned.orama::<Value>(&customize).or_fail();
-    qemu_tests::disk::enlarge(disk.as_ref()).or_fail();
+    qemu_tests::disk::enlarge_to(disk.as_ref(), gibibytes).or_fail();
     for machine in 0..machines {
         let machine = owned.fleet.machine(machine);
         machine.reflash(disk.as_ref()).or_fail();
@@ -96,8 +107,10 @@ pub fn boot(owned: &mut OwnedCluster, published: &Path, names: &[&str], machines
     }
 }
 
-/// Enrolls the next machines until the cluster has so many nodes, each with these services.
+/// Enrolls the next machines until the cluster has so many nodes, each with these services. `postgres` runs only
+/// at its home, the first node.
 pub fn grow(owned: &mut OwnedCluster, nodes: usize, names: &[&str]) {
+    let names = &Vec::from_iter(names.iter().copied().filter(|name| *name != "postgres"));
     for machine in 1..nodes {
         let node = owned.joins(machine).or_fail();
         healthy(owned, &node, names);
@@ -278,7 +291,7 @@ impl Client<'_> {
         curl
     }
 
-    fn postgres(&self, command: &[&str]) -> Command {
+    pub fn postgres(&self, command: &[&str]) -> Command {
         let mut client = self.network.command("/usr/sbin/chroot");
         client.env_clear().env("PATH", "/usr/lib/postgresql/15/bin");
         client.envs([("PGHOST", self.address), ("PGUSER", "postgres"), ("PGPASSWORD", &self.password)]);

@@ -9,6 +9,13 @@ import psycopg2
 from flask import Flask, Response, abort, request
 
 AUTHORIZATION = b"Bearer " + Path(os.environ["TOKEN_FILE"]).read_bytes()
+# The table is looked up in the role's own schema, and then in public, where earlier versions made it.
+CREATE_TABLE = """DO $$ BEGIN
+    IF to_regclass('notes') IS NULL THEN
+        PERFORM pg_advisory_xact_lock(hashtext('notes'));
+        CREATE TABLE IF NOT EXISTS notes (name text PRIMARY KEY, body bytea);
+    END IF;
+END $$"""
 
 app = Flask(__name__)
 
@@ -16,7 +23,7 @@ app = Flask(__name__)
 def query(statement: str, *values: str | bytes) -> bytes | None:
     """Runs a statement in a transaction, and returns the first value of its result."""
     with closing(psycopg2.connect("")) as connection, connection, connection.cursor() as cursor:
-        cursor.execute("CREATE TABLE IF NOT EXISTS notes (name text PRIMARY KEY, body bytea)")
+        cursor.execute(CREATE_TABLE)
         cursor.execute(statement, values)
         row = cursor.fetchone() if cursor.description else None
         return bytes(row[0]) if row else None
