@@ -41,6 +41,10 @@ pub enum Image {
     Database,
     /// What comes after that.
     DatabaseNext,
+    /// The same with the service `store`, whose data has one copy.
+    Chaos,
+    /// What comes after that.
+    ChaosNext,
     /// The small one with a policy for rqlite that does not parse.
     BadPolicy,
     /// What comes after the small one: the same, and a line more.
@@ -88,7 +92,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 27] = [
+    pub const ALL: [Image; 29] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -101,6 +105,8 @@ impl Image {
         Image::ClusterNext,
         Image::Database,
         Image::DatabaseNext,
+        Image::Chaos,
+        Image::ChaosNext,
         Image::BadPolicy,
         Image::Next,
         Image::Broken,
@@ -140,6 +146,8 @@ impl Image {
             | Image::ClusterNext
             | Image::Database
             | Image::DatabaseNext
+            | Image::Chaos
+            | Image::ChaosNext
             | Image::Generic
             | Image::GenericNext
             | Image::PreviousCluster
@@ -185,6 +193,8 @@ impl Artifacts {
             Image::ClusterNext => "cluster-next.img",
             Image::Database => "database.img",
             Image::DatabaseNext => "database-next.img",
+            Image::Chaos => "chaos.img",
+            Image::ChaosNext => "chaos-next.img",
             Image::BadPolicy => "bad-policy.img",
             Image::Next => "next.img",
             Image::Broken => "broken.img",

@@ -69,6 +69,8 @@ const GENERIC: [&str; 3] = ["vault-guardian", "registry", "gateway"];
 
 const DATABASE: [&str; 4] = ["vault-guardian", "registry", "gateway", "rqlite"];
 
+const STORE_PROFILE: &str = include_str!("images/store.toml");
+
 /// Where the gateway's configuration begins in its profile, and what spares a rolling update ten minutes for each wave.
 const GATEWAY_FILE: &str = "text = '''\n";
 const NO_WAVE_PAUSE: &str = "[updates]\nwave_pause_minutes = 0\n";
@@ -249,9 +251,12 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Keeper => Some(&KEEPER[..]),
         Kind::Metal | Kind::UnsignedNext | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
         Kind::Cluster | Kind::ClusterNext => Some(&CLUSTER[..]),
-        Kind::Database | Kind::DatabaseNext | Kind::PreviousCluster | Kind::UpgradedCluster => {
-            Some(&DATABASE[..])
-        }
+        Kind::Database
+        | Kind::DatabaseNext
+        | Kind::Chaos
+        | Kind::ChaosNext
+        | Kind::PreviousCluster
+        | Kind::UpgradedCluster => Some(&DATABASE[..]),
         Kind::Small
         | Kind::Previous
         | Kind::Oldest
@@ -270,6 +275,10 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::GenericNext
         | Kind::Database
         | Kind::DatabaseNext => edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?,
+        Kind::Chaos | Kind::ChaosNext => {
+            edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?;
+            write(&policies.join("store.toml"), STORE_PROFILE)?;
+        }
         Kind::PreviousCluster => {
             edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
             edit(&policies.join("rqlite.toml"), "arguments = [", PATIENT_RAFT)?;
@@ -306,6 +315,8 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::ClusterNext
         | Kind::Database
         | Kind::DatabaseNext
+        | Kind::Chaos
+        | Kind::ChaosNext
         | Kind::PreviousCluster
         | Kind::UpgradedCluster
         | Kind::Whole
@@ -333,6 +344,7 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             Kind::Next
             | Kind::ClusterNext
             | Kind::DatabaseNext
+            | Kind::ChaosNext
             | Kind::GenericNext
             | Kind::WholeNext
             | Kind::UnsignedNext

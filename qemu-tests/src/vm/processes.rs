@@ -8,6 +8,7 @@ use std::process::Command;
 
 use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
+use orama_protocol::services::{DIRECTORY_FILE, Directory};
 
 use super::{Machine, MachineError, Start, Uplink};
 use crate::artifacts::Artifacts;
@@ -107,6 +108,26 @@ impl Inside {
     /// A service's data folder while the volume is open.
     pub fn data(&self, service: &str) -> PathBuf {
         self.0.join(VOLUME).join("data").join(service)
+    }
+
+    /// The service directory that the agent has written for the node's gateway.
+    pub fn directory(&self) -> Result<Directory, MachineError> {
+        self.check()?;
+        let text = std::fs::read(self.0.join("run/orama/gateway").join(DIRECTORY_FILE));
+        text.and_then(|text| Ok(serde_json::from_slice(&text)?)).map_err(MachineError::Inside)
+    }
+
+    /// Starts a new measurement for [`Self::peak_memory_kib`]. `pid` is as the node sees it.
+    pub fn reset_peak_memory(&self, pid: u32) -> Result<(), MachineError> {
+        self.check()?;
+        std::fs::write(self.0.join(format!("proc/{pid}/clear_refs")), "5").map_err(MachineError::Inside)
+    }
+
+    pub fn peak_memory_kib(&self, pid: u32) -> Result<u64, MachineError> {
+        self.check()?;
+        let status = std::fs::read_to_string(self.0.join(format!("proc/{pid}/status"))).map_err(MachineError::Inside)?;
+        let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+        peak.and_then(|peak| peak.parse().ok()).ok_or(MachineError::Inside(std::io::ErrorKind::InvalidData.into()))
     }
 
     fn ballast(&self) -> PathBuf {

@@ -17,6 +17,7 @@ impl Cluster {
             self.owned.wait(&format!("a write through {id}"), served);
         }
         self.no_write_is_lost();
+        self.store_serves(healed);
         self.removed_nodes_stay_out();
         self.owned.told(&format!("recovered after {} s", healed.elapsed().as_secs()));
     }

@@ -15,6 +15,8 @@ use qemu_tests::scenario::PROVISION_LIMIT;
 use serde_json::Value;
 
 use super::clients::{CREATE, Client, Ledger, Replica};
+use super::home::Home;
+use super::store::{STORE, StoreClient};
 use super::tally::Tally;
 
 /// Machines beyond the members: one for the next to join, and one for a dismissed node that keeps calling.
@@ -40,6 +42,8 @@ pub struct Removed {
 pub struct Cluster {
     // Dropped in this order: the clients before their nodes.
     pub members: Vec<Member>,
+    /// None unless the image has the service `store`.
+    pub home: Option<Home>,
     /// Oldest first; their machines stay on until one is needed again.
     pub removed: VecDeque<Removed>,
     unused: Vec<usize>,
@@ -59,7 +63,9 @@ pub struct Cluster {
 impl Cluster {
     /// Healthy, with every key at its guardians, and after the first snapshot of every replica.
     pub fn start(name: &str, nodes: usize) -> Self {
-        Self::start_with(Image::Database, name, nodes, |_| ())
+        let cluster = Self::start_with(Image::Chaos, name, nodes, |_| ());
+        cluster.owned.with_wallet(&["backup", "init"]).or_fail();
+        cluster
     }
 
     /// `prepare` changes the network before any machine is switched on.
@@ -77,6 +83,7 @@ impl Cluster {
         owned.told(&format!("{nodes} nodes were enrolled in {:.1} s", began.elapsed().as_secs_f64()));
         let mut cluster = Self {
             members: Vec::new(),
+            home: (image == Image::Chaos).then(|| Home { id: ids[0].clone(), client: StoreClient::start() }),
             removed: VecDeque::new(),
             unused: (nodes..nodes + SPARE).collect(),
             ledger: Arc::default(),
@@ -112,8 +119,13 @@ impl Cluster {
         self.ask_all_gateways();
     }
 
+    /// Also tells the store's client who the members are.
     pub fn ask_all_gateways(&mut self) {
         self.owned.lead_through(self.members.iter().map(|member| member.machine));
+        if let Some(home) = &self.home {
+            let visit = |member: &Member| (member.replica.inside.clone(), Err("none yet".to_owned()));
+            home.client.record().visits = self.members.iter().map(visit).collect();
+        }
     }
 
     pub fn note(&mut self, what: String) {
@@ -128,8 +140,34 @@ impl Cluster {
         self.keys.insert(name);
     }
 
-    /// A blank machine joins, and then the member at this place leaves.
+    /// A blank machine joins, and then the member at this place leaves. The store is moved off a live one, and its
+    /// data is given up with a dead one.
     pub fn replace(&mut self, place: usize, dead: bool) {
+        let machine = self.blank_machine();
+        let id = self.owned.joins(machine).or_fail();
+        self.admit(machine, id);
+        self.check();
+
+        if !dead && self.is_home(&self.members[place].id) {
+            self.move_before_leave();
+        }
+        let (id, mut removed) = self.take_out(place);
+        if dead {
+            self.owned.fleet.machine(removed.machine).power_cut().or_fail();
+            self.owned.with_wallet(&["node", "leave", &id, "--yes", "--force"]).or_fail();
+            self.bring_back(removed);
+            if self.is_home(&id) {
+                self.accept_loss("copies-store", 0);
+            }
+        } else {
+            self.owned.with_wallet(&["node", "leave", &id, "--yes"]).or_fail();
+            removed.position = self.owned.fleet.machine(removed.machine).console().to_end().or_fail();
+            self.removed.push_back(removed);
+        }
+    }
+
+    /// Returns a machine that waits to be enrolled.
+    pub fn blank_machine(&mut self) -> usize {
         let machine = self.unused.pop().unwrap_or_else(|| {
             let machine = self.removed.pop_front().expect("a spare machine").machine;
             self.owned.fleet.machine(machine).power_cut().or_fail();
@@ -138,32 +176,39 @@ impl Cluster {
         // A cluster refuses a machine that is older than its finalized release.
         let finalization = self.owned.report().or_fail().finalization;
         let needs_next = self.publisher.is_some() && finalization.is_some_and(|release| release.finalized);
-        let image = self.artifacts.image(if needs_next { Image::DatabaseNext } else { self.image }).or_fail();
+        let image = self.artifacts.image(if needs_next { self.next_image() } else { self.image }).or_fail();
         self.owned.fleet.machine(machine).reflash(&image).or_fail();
         self.owned.fleet.start_enrolling(machine..machine + 1).or_fail();
-        let id = self.owned.joins(machine).or_fail();
+        machine
+    }
+
+    /// Makes an enrolled machine a member, and waits until it runs the others' release.
+    pub fn admit(&mut self, machine: usize, id: String) {
         self.add(machine, id);
         if self.publisher.is_some() {
             self.wait_updated();
         }
-        self.check();
+    }
 
+    /// Stops using the member at this place, before its removal. Returns its id.
+    pub fn take_out(&mut self, place: usize) -> (String, Removed) {
         let Member { machine, id, .. } = self.members.remove(place);
         self.ask_all_gateways();
         let wireguard_key = self.owned.status(&id).or_fail().wireguard.expect("WireGuard").public_key;
-        if dead {
-            self.owned.fleet.machine(machine).power_cut().or_fail();
-            self.owned.with_wallet(&["node", "leave", &id, "--yes", "--force"]).or_fail();
-            self.owned.fleet.machine(machine).power_on().or_fail();
-        } else {
-            self.owned.with_wallet(&["node", "leave", &id, "--yes"]).or_fail();
-        }
-        let console = self.owned.fleet.machine(machine);
-        let position = if dead { console.console().position() } else { console.console().to_end().or_fail() };
-        if dead {
-            console.wait_for("orama: phase waiting-for-peers", PROVISION_LIMIT).or_fail();
-        }
-        self.removed.push_back(Removed { machine, wireguard_key, position });
+        (id, Removed { machine, wireguard_key, position: 0 })
+    }
+
+    /// Switches on a node that was dismissed while it was off.
+    pub fn bring_back(&mut self, removed: Removed) {
+        let machine = self.owned.fleet.machine(removed.machine);
+        machine.power_on().or_fail();
+        let position = machine.console().position();
+        machine.wait_for("orama: phase waiting-for-peers", PROVISION_LIMIT).or_fail();
+        self.removed.push_back(Removed { position, ..removed });
+    }
+
+    fn next_image(&self) -> Image {
+        if self.image == Image::Chaos { Image::ChaosNext } else { Image::DatabaseNext }
     }
 
     /// Publishes the next release; the cluster does the rest.
@@ -171,8 +216,8 @@ impl Cluster {
         self.members.iter().for_each(|member| self.owned.wait_past_trial(&member.id));
         let fleet = &self.owned.fleet;
         let publisher = Publisher::start(fleet.network(), &self.artifacts, fleet.folder()).or_fail();
-        publisher.publish(Image::Database).or_fail();
-        publisher.publish(Image::DatabaseNext).or_fail();
+        publisher.publish(self.image).or_fail();
+        publisher.publish(self.next_image()).or_fail();
         self.publisher = Some(publisher);
         for member in &self.members {
             self.owned.orama::<Value>(&["node", "update", &member.id, "--check"]).or_fail();
@@ -199,7 +244,8 @@ impl Cluster {
     }
 
     pub fn summarize(&self) {
-        println!("{}", self.tally.line(self.ledger.acknowledged().len()));
+        let stored = self.home().client.record().acknowledged.len();
+        println!("{}", self.tally.line(self.ledger.acknowledged().len(), stored));
     }
 }
 
@@ -212,7 +258,7 @@ impl Drop for Cluster {
             let console = self.owned.fleet.machine(member.machine).serial_log().to_owned();
             println!("\n---- {}: {}\n{}", member.id, console.display(), tail(&console, TAIL_LINES));
             // The volume goes with the machine.
-            for service in ["rqlite", "registry", "gateway"] {
+            for service in ["rqlite", "registry", "gateway", STORE] {
                 let (name, logs) = (format!("{service}.log"), member.replica.inside.logs());
                 let kept = console.with_file_name(&name);
                 if std::fs::copy(logs.join(name), &kept).is_ok() {

@@ -64,8 +64,12 @@ impl Cluster {
     /// The snapshot has the node's current key shares, so the node unlocks by itself.
     pub fn restore_snapshot(&mut self, node: usize) {
         let (machine, id) = (self.members[node].machine, self.members[node].id.clone());
+        let first_lost = self.is_home(&id).then(|| self.home().client.record().next);
         let snapshot = self.owned.fleet.machine(machine).snapshot().or_fail();
         self.check();
+        if first_lost.is_some() {
+            self.write_beyond_the_limit();
+        }
         let machine = self.owned.fleet.machine(machine);
         machine.power_cut().or_fail();
         machine.reflash(snapshot.path()).or_fail();
@@ -74,6 +78,9 @@ impl Cluster {
             let alarms = self.owned.status(&id).map_err(|error| vec![error.to_string()])?.alarms;
             alarms.iter().any(|alarm| alarm.contains("went back in time")).then_some(()).ok_or(alarms)
         });
+        if let Some(first_lost) = first_lost {
+            self.accept_loss("home-store", first_lost);
+        }
     }
 
     fn machines(&self, nodes: &[usize]) -> Vec<usize> {

@@ -15,6 +15,8 @@ pub enum Round {
     Succeed,
     /// This node returns from a snapshot of its disk, which lacks writes that it has acknowledged since.
     Restore(usize),
+    /// The store moves `step` places on, and its target or else its source loses power so long after the command starts.
+    Move { step: usize, cuts_target: bool, after_ms: u64 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +66,7 @@ enum Kind {
     Rotate,
     Succeed,
     Restore,
+    Move,
 }
 
 /// Faults that may last while another begins.
@@ -76,6 +79,8 @@ const SECONDS: std::ops::Range<usize> = 4..13;
 const REPLACING_DECKS: usize = 4;
 /// A rotation takes about so long, milliseconds: the power fails at any of its steps.
 const ROTATION_MS: usize = 10_000;
+/// A move takes about so long, likewise.
+const MOVE_MS: usize = 4_000;
 
 pub struct Schedule {
     state: u64,
@@ -119,7 +124,13 @@ impl Schedule {
             Kind::FullDisk => Fault::FullDisk(free.remove(0)),
             Kind::Pause => Fault::Pause(free.remove(0)),
             Kind::Starve => Fault::Starve(free.remove(0)),
-            Kind::Leave | Kind::Dismiss | Kind::Update | Kind::Rotate | Kind::Succeed | Kind::Restore => {
+            Kind::Leave
+            | Kind::Dismiss
+            | Kind::Update
+            | Kind::Rotate
+            | Kind::Succeed
+            | Kind::Restore
+            | Kind::Move => {
                 unreachable!("{kind:?} is a round by itself")
             }
         }
@@ -131,7 +142,7 @@ impl Iterator for Schedule {
 
     fn next(&mut self) -> Option<Round> {
         if self.deck.is_empty() {
-            let mut deck = [&LASTING[..], &OTHERS, &[Kind::Restore]].concat();
+            let mut deck = [&LASTING[..], &OTHERS, &[Kind::Restore, Kind::Move, Kind::Move]].concat();
             if !self.decks.is_multiple_of(REPLACING_DECKS) {
                 deck.retain(|kind| !matches!(kind, Kind::Leave | Kind::Dismiss));
             }
@@ -146,6 +157,10 @@ impl Iterator for Schedule {
             Kind::Update => return Some(Round::Update),
             Kind::Succeed => return Some(Round::Succeed),
             Kind::Restore => return Some(Round::Restore(free[0])),
+            Kind::Move => {
+                let (step, cuts_target) = (1 + self.below(self.nodes - 1), self.below(2) == 0);
+                return Some(Round::Move { step, cuts_target, after_ms: self.below(MOVE_MS) as u64 });
+            }
             Kind::Rotate => {
                 free.truncate(1 + self.below(self.nodes));
                 return Some(Round::Rotate { cut: free, after_ms: self.below(ROTATION_MS) as u64 });
@@ -192,6 +207,7 @@ mod tests {
             Round::Rotate { .. } => vec!["rotate"],
             Round::Succeed => vec!["succeed"],
             Round::Restore(_) => vec!["restore"],
+            Round::Move { .. } => vec!["move"],
         }
     }
 
@@ -208,7 +224,10 @@ mod tests {
             let found: Vec<_> = Schedule::new(seed, NODES).take(40).flat_map(kinds).collect();
             assert_eq!(BTreeSet::from_iter(&found[..11]).len(), 11, "seed {seed}: {found:?}");
             assert_eq!(found.iter().filter(|kind| **kind == "update").count(), 1, "seed {seed}");
-            assert!(["rotate", "succeed", "restore"].iter().all(|kind| found.contains(kind)), "seed {seed}");
+            assert!(
+                ["rotate", "succeed", "restore", "move"].iter().all(|kind| found.contains(kind)),
+                "seed {seed}"
+            );
         }
     }
 }

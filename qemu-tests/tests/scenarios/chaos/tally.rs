@@ -15,6 +15,7 @@ pub struct Tally {
     updates: usize,
     rotations: usize,
     successions: usize,
+    moves: usize,
 }
 
 impl Tally {
@@ -28,18 +29,23 @@ impl Tally {
             }
             Round::Replace { .. } => self.replacements += 1,
             Round::Restore(_) => self.faults += 1,
+            Round::Move { .. } => {
+                (self.moves, self.faults, self.power_cuts) =
+                    (self.moves + 1, self.faults + 1, self.power_cuts + 1);
+            }
             Round::Update => self.updates += 1,
             Round::Rotate { .. } => self.rotations += 1,
             Round::Succeed => self.successions += 1,
         }
     }
 
-    pub fn line(&self, writes: usize) -> String {
-        let Self { seeds, rounds, faults, power_cuts, replacements, updates, rotations, successions } = self;
+    pub fn line(&self, writes: usize, stored: usize) -> String {
+        let Self { seeds, rounds, faults, power_cuts, replacements, updates, rotations, successions, moves } =
+            self;
         format!(
             "chaos passed: seeds={} rounds={rounds} faults={faults} power_cuts={power_cuts} \
              replacements={replacements} updates={updates} rotations={rotations} successions={successions} \
-             writes={writes}",
+             moves={moves} writes={writes} stored={stored}",
             seeds.len()
         )
     }
