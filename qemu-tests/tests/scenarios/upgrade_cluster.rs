@@ -1,9 +1,14 @@
 //! A self-hosted cluster of the previous release, enrolled with that release's CLI, is updated with today's
 //! CLI and then rolled back. Three nodes cannot unlock each other, so the owner unlocks one after another.
 //! A row is written after each reboot, while the releases are mixed, and every replica must have all rows.
+//! Each node also runs a PostgreSQL of its own, and must keep that copy.
 
+mod copies;
+
+use std::path::Path;
 use std::time::Duration;
 
+use orama_protocol::gateway::NodeReport;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::http::Answer;
 use qemu_tests::node::Database;
@@ -14,7 +19,11 @@ use qemu_tests::publisher::Publisher;
 use qemu_tests::vm::Start;
 use serde_json::{Value, json};
 
+use crate::examples::kit;
+
 const NODES: usize = 3;
+/// Of today's image with PostgreSQL.
+const VERSION: &str = "0.2.0.1";
 /// Three downloads at once under emulation, or a trial. Before a reboot, the gateway may wait five minutes for an updated node
 /// that was unhealthy during an election.
 const UPDATE_LIMIT: Duration = Duration::from_secs(900);
@@ -26,24 +35,31 @@ fn a_cluster_of_the_previous_release_is_upgraded_and_rolled_back_with_its_data()
         OwnedCluster::prepare(&artifacts, "upgrade-cluster", Image::PreviousCluster, NODES as u8).or_fail();
     owned.fleet.slow_clocks();
     let todays_cli = std::mem::replace(&mut owned.program, artifacts.cli_path(Image::PreviousCluster));
-    let nodes = enroll(&mut owned);
+    copies::unpack(&owned);
+    let disk = copies::add_to(&owned, &artifacts, Image::PreviousCluster, "previous");
+    let nodes = enroll(&mut owned, &disk);
     owned.program = todays_cli;
     let database = owned.database().or_fail();
     let create = ["CREATE TABLE kept (note TEXT)", "INSERT INTO kept VALUES ('first'), ('second')"];
     execute(&owned, &database, &nodes[0], &create);
     let mut notes = vec!["first".to_owned(), "second".to_owned()];
     let previous = owned.status(&nodes[0]).or_fail().version;
+    copies::write(&owned, &nodes, "before the update");
     owned.told("the previous release has its rows");
 
-    let publisher = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
-    publisher.publish(Image::UpgradedCluster).or_fail();
+    let _server = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
+    copies::add_to(&owned, &artifacts, Image::UpgradedCluster, "next");
+    let [from, to] = ["next", "releases"].map(|name| kit::path(owned.fleet.folder(), name));
+    owned
+        .with_wallet(&["release", "build", "--level", "1", "--sign", "--from", &from, "--to", &to])
+        .or_fail();
     for node in &nodes {
         owned.orama::<Value>(&["node", "update", node, "--check"]).or_fail();
     }
     // Before any trial, which a download beside it would starve.
     let limit = owned.fleet.host_time(UPDATE_LIMIT);
     for machine in 0..NODES {
-        owned.fleet.machine(machine).wait_for("orama: release 0.2.0 is ready", limit).or_fail();
+        owned.fleet.machine(machine).wait_for(&format!("orama: release {VERSION} is ready"), limit).or_fail();
     }
     owned.told("every node has today's release ready");
     let wait = format!("{}s", limit.as_secs());
@@ -55,13 +71,17 @@ fn a_cluster_of_the_previous_release_is_upgraded_and_rolled_back_with_its_data()
     }
     // Today's CLI and gateway must accept the copies of the recovery files that the previous release stored.
     owned.with_wallet(&["node", "export-recovery"]).or_fail();
-    check(&owned, &database, &nodes, &notes, "0.2.0");
+    check(&owned, &database, &nodes, &notes, VERSION);
+    copies::assert_kept(&owned, &nodes, "before the update");
+    copies::assert_only_the_first_is_reached(&owned, &nodes);
+    copies::write(&owned, &nodes, "after the update");
 
     for (machine, node) in nodes.iter().enumerate() {
         roll_back(&mut owned, machine, node);
         notes.push(add_note(&owned, &database, node, "is rolled back"));
     }
     check(&owned, &database, &nodes, &notes, &previous);
+    copies::assert_kept(&owned, &nodes, "after the update");
 }
 
 /// Writes a row through this node, and returns its text.
@@ -85,16 +105,23 @@ fn check(owned: &OwnedCluster, database: &Database, nodes: &[String], notes: &[S
         });
     }
     owned.orama::<Value>(&["node", "invite"]).or_fail();
-    owned.wait_report(&format!("three nodes of {version} without an alarm"), |report| {
+    owned.wait_report(&format!("three nodes of {version} without another alarm"), |report| {
+        let is_calm = |node: &&NodeReport| node.alarms.iter().all(|alarm| alarm.name == "copies-postgres");
         let running = report.nodes.iter().filter(|node| node.healthy && node.version == version);
-        report.alarms.is_empty() && running.filter(|node| node.alarms.is_empty()).count() == NODES
+        report.alarms.is_empty() && running.filter(is_calm).count() == NODES
     });
 }
 
 /// Returns the node ids by machine.
-fn enroll(owned: &mut OwnedCluster) -> Vec<String> {
-    // The firmware's boot loader counts the tries.
-    (0..NODES).for_each(|machine| owned.fleet.machine(machine).start_from(Start::Firmware));
+fn enroll(owned: &mut OwnedCluster, disk: &Path) -> Vec<String> {
+    qemu_tests::disk::enlarge(disk).or_fail();
+    for machine in 0..NODES {
+        let machine = owned.fleet.machine(machine);
+        machine.reflash(disk).or_fail();
+        machine.set_memory_mib(1024);
+        // The firmware's boot loader counts the tries.
+        machine.start_from(Start::Firmware);
+    }
     owned.fleet.start_enrolling(0..NODES).or_fail();
     owned.begins().or_fail();
     let mut nodes = vec!["node-10.0.0.1".to_owned()];
