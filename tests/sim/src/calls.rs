@@ -22,6 +22,12 @@ pub enum Request {
     },
     /// Reply, when there is one: the name of a loop that is to panic.
     NextPanic,
+    /// Reply, when there is one: the item that the visitor is to write.
+    NextVisit {
+        last: Option<Result<Visited, String>>,
+    },
+    /// Reply: the machine's name.
+    Name,
     /// Reply: the public address.
     Address,
     Mount,
@@ -49,6 +55,13 @@ pub struct Spawn {
     pub cwd: String,
     /// Descriptors of the caller.
     pub output: (i32, i32),
+}
+
+/// The store's reply to a write.
+#[derive(Serialize, Deserialize)]
+pub struct Visited {
+    pub host: String,
+    pub items: String,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -22,6 +22,8 @@ const ABSENCE: Duration = Duration::from_secs(17 * 60);
 const ROLLOUT_START: Duration = Duration::from_secs(10 * 60);
 /// How long a machine is watched for the write at which it loses power.
 const WRITE_WINDOW: Duration = Duration::from_secs(90);
+/// The store, its node's counter and the witnesses of that write every few seconds, and would attract most cuts.
+const ROUTINE_WRITES: &[&str] = &["data/store/", "stamps.json", "copies.json"];
 
 actions! {
     Fault:
@@ -88,7 +90,8 @@ impl Faults {
             Fault::PowerCutAtWrite => {
                 let count = 1 + dice.below(3);
                 let write = 1 + dice.below(12) as u64;
-                self.cut_at_write(dice.several(running, count), write, length).await;
+                let spared = if dice.one_in(5) { &[] } else { ROUTINE_WRITES };
+                self.cut_at_write(dice.several(running, count), (write, spared), length).await;
             }
             Fault::FullDisk => self.full_disk(&one, length).await,
             Fault::Partition | Fault::OneWayPartition | Fault::Delay => {
@@ -222,10 +225,16 @@ impl Faults {
     }
 
     /// Nodes write seldom, so several are armed, and the first to reach that write loses power.
-    async fn cut_at_write(&self, mut machines: Vec<Machine>, write: u64, length: Duration) {
+    pub(crate) async fn cut_at_write(
+        &self,
+        mut machines: Vec<Machine>,
+        (write, spared): (u64, &'static [&str]),
+        length: Duration,
+    ) {
         machines.retain(|machine| !self.is_in(machine, State::Armed));
         for machine in &machines {
             self.enter(machine, State::Armed);
+            machine.host().spare_writes(spared);
             machine.host().cut_power_at_write(write);
         }
         let is_hit = |machine: &&Machine| {
@@ -243,7 +252,7 @@ impl Faults {
         }
     }
 
-    async fn full_disk(&self, machine: &Machine, length: Duration) {
+    pub(crate) async fn full_disk(&self, machine: &Machine, length: Duration) {
         self.note(Fault::FullDisk, format_args!("{} for {length:.1?}", machine.name()));
         self.enter(machine, State::Full);
         machine.host().set_full(Some(VOLUME));

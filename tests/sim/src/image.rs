@@ -46,6 +46,7 @@ const PROFILES: [(&str, &str); 9] = profiles![
 ];
 /// A service for profile trials and placement. It never gets ready with the argument `--fail`.
 pub const ECHO_PROFILE: &str = include_str!("../echo.toml");
+const STORE_PROFILE: &str = include_str!("../store.toml");
 
 pub struct Release {
     pub root: Vec<u8>,
@@ -90,7 +91,9 @@ pub(crate) fn flash(host: &Host, version: &str) {
     let owner = wallet(&OWNER).public_key().address();
     let config = format!("owner.wallet = \"{owner}\"\nupdate.url = \"http://{UPDATE_SERVER}\"\n");
     host.write(orama_config::PATH, config);
-    for (name, text) in PROFILES.into_iter().chain([("echo.toml", ECHO_PROFILE)]) {
+    for (name, text) in
+        PROFILES.into_iter().chain([("echo.toml", ECHO_PROFILE), ("store.toml", STORE_PROFILE)])
+    {
         // Without pauses between its waves, more of a rollout meets the faults.
         let text = text.replace("[overlay]\n", "[updates]\nwave_pause_minutes = 0\n[overlay]\n");
         host.write(&format!("/etc/orama/policies/{name}"), text);

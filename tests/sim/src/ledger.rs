@@ -44,6 +44,10 @@ pub enum Request {
         machine: usize,
         is_worker: bool,
     },
+    /// `service move` or `service accept`, after which the store runs on this machine.
+    Home {
+        machine: usize,
+    },
     Rotate,
     Succession,
     Checkpoint,

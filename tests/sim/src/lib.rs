@@ -21,5 +21,6 @@ pub mod raft;
 pub mod run;
 mod scale;
 pub mod schedule;
+pub mod store;
 pub mod trace;
 pub mod world;

@@ -4,6 +4,7 @@
 mod disk;
 mod hardware;
 mod mesh;
+mod visitor;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -14,6 +15,8 @@ use std::time::Duration;
 use orama_sim_kernel::{Call, Exit, Host, Limit, Process, Sim};
 
 pub use self::disk::{Header, HeaderWrites, Snapshot};
+pub use self::visitor::{VISIT_LIMIT, directory_file, serving_address};
+use crate::calls::Visited;
 use crate::cluster::Programs;
 use crate::image::{self, FIRST_VERSION};
 use crate::trace::Trace;
@@ -73,6 +76,9 @@ struct Boot {
     loops: Vec<String>,
     /// The agent's waiting `NextPanic`.
     panics: Option<Call>,
+    visitor: Option<Process>,
+    /// The visitor's waiting `NextVisit`, with the result of its last.
+    visit: Option<(Call, Option<Result<Visited, String>>)>,
     services: BTreeMap<String, Process>,
     children: BTreeMap<u32, Process>,
     /// The packet filter has them before the mesh is up.

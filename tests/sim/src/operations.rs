@@ -2,6 +2,7 @@
 //! give two contradicting orders on the same subject at once.
 
 mod disruptions;
+mod home;
 mod members;
 mod mishaps;
 mod quorum;
@@ -56,6 +57,7 @@ actions! {
     OldSnapshot = "old snapshot", 1;
     SnapshotInOutage = "snapshot in an outage", 1;
     Move = "new addresses", 2;
+    MoveService = "service move", 5;
     LostLaptop = "lost laptop", 1;
     UnattendedUpdate = "unattended update", 1;
     ForgottenPause = "forgotten pause", 1;
@@ -74,6 +76,8 @@ enum Subject {
     Rotation,
     Owner,
     Laptop,
+    /// Of the store.
+    Home,
 }
 
 struct Claim(Rc<RefCell<BTreeSet<Subject>>>, Subject);
@@ -105,7 +109,12 @@ impl Operations {
         world.trace().coverage().declare(Kind::Operation, Operation::ALL.iter().map(|it| it.name()));
         world.trace().coverage().declare(
             Kind::Recovery,
-            members::PATHS.into_iter().chain(FORK_PATHS).chain(rollout::PATHS).chain([WITHDRAWAL]),
+            members::PATHS
+                .into_iter()
+                .chain(FORK_PATHS)
+                .chain(rollout::PATHS)
+                .chain(home::PATHS)
+                .chain([WITHDRAWAL]),
         );
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (active, claimed, workers, counter) = Default::default();
@@ -150,15 +159,19 @@ impl Operations {
                 self.restore_snapshot(operation, dice).await
             }
             Operation::Move => self.change_addresses(dice).await,
+            Operation::MoveService => self.move_store(dice).await,
             Operation::LostLaptop => self.lose_laptop(dice).await,
         };
         self.active.set(self.active.get() - 1);
     }
 
-    /// Runs the commands that the report's alarms and warnings ask for. Those about updates belong to `rollout`.
+    /// Runs the commands that the report's alarms and warnings ask for. Those about updates belong to `rollout`,
+    /// and those about the store to `home`.
     pub async fn answer_alarms(&self, report: &FleetReport, dice: &mut Dice) {
         let alarms = report.cluster_alarms.iter().chain(report.nodes.iter().flat_map(|node| &node.alarms));
-        let alarms = alarms.filter(|alarm| !alarm.name.starts_with("update-")).map(|alarm| &alarm.text);
+        let alarms =
+            alarms.filter(|alarm| !alarm.name.starts_with("update-") && !home::is_about_store(&alarm.name));
+        let alarms = alarms.map(|alarm| &alarm.text);
         let warnings = report.nodes.iter().flat_map(|node| &node.custody).flat_map(|key| &key.warnings);
         let steps = alarms.chain(warnings).filter_map(|text| advice::commands(text).next());
         for words in BTreeSet::from_iter(steps) {
@@ -222,7 +235,7 @@ impl Operations {
             "[finalize]\n{marker}\n[guardian]\nhold_down = \"{hold_down}\"\ncommittee = {committee}\n"
         );
         let command = Command { input, ..Command::new("config apply - --yes") };
-        let ended = self.operator.request(Request::Settings { marker }, &command, dice).await;
+        let ended = self.apply_beside_store(Request::Settings { marker }, command, dice).await;
         self.count(Operation::Settings, &ended)
     }
 

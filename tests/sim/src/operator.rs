@@ -4,6 +4,7 @@
 pub(crate) mod advice;
 mod attempts;
 mod attend;
+mod client;
 mod mesh;
 
 use std::cell::{Cell, RefCell};
@@ -95,13 +96,17 @@ pub struct Operator {
     /// When a fault, a command or a restart last gave the cluster a reason to refuse something.
     disturbed: Rc<Cell<Duration>>,
     is_mesh_in_use: Rc<Cell<bool>>,
+    client: Rc<RefCell<client::Client>>,
     failure: Rc<RefCell<Option<Violation>>>,
 }
 
 impl Operator {
     pub fn new(world: &World) -> Self {
         world.trace().coverage().declare(Kind::Fault, [INTERRUPTED]);
-        world.trace().coverage().declare(Kind::Recovery, attend::PATHS.into_iter().chain(attempts::PATHS));
+        world
+            .trace()
+            .coverage()
+            .declare(Kind::Recovery, attend::PATHS.into_iter().chain(attempts::PATHS).chain(client::PATHS));
         let operator = Self {
             world: world.clone(),
             home: Rc::new(RefCell::new(HOME.into())),
@@ -109,6 +114,7 @@ impl Operator {
             disturbed: Rc::default(),
             members: Rc::default(),
             is_mesh_in_use: Rc::default(),
+            client: Rc::default(),
             failure: Rc::default(),
         };
         world.sim().spawn(operator.clone().record_disturbances());
@@ -194,6 +200,7 @@ impl Operator {
     async fn run_until(&self, command: &Command, limit: Duration) -> Ended {
         let (trace, words) = (self.world.trace(), format!("{:.90}", command.words));
         trace.step(format_args!("orama {words}"));
+        self.note_command(&command.words);
         self.running.set(self.running.get() + 1);
         let ended = self.execute(command, limit).await;
         self.running.set(self.running.get() - 1);

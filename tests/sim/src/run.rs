@@ -1,5 +1,6 @@
 //! One run: a cluster is set up, the schedule plays, the faults heal, the operator finishes, and the checks have the last word.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
@@ -88,13 +89,24 @@ fn simulate<F: Future<Output = Result<(), Violation>> + 'static>(
 }
 
 /// Never returns. Shows the checks a report from time to time, also during the faults.
-async fn monitor(operator: Operator, checks: Checks) {
-    let sim = operator.world.sim();
+async fn monitor(operator: Operator, operations: Operations, checks: Checks) {
+    let (sim, mut earlier) = (operator.world.sim(), BTreeSet::new());
+    let mut following = sim.spawn(async {});
     loop {
         sim.sleep(REPORT_EVERY).await;
         let asked = sim.now();
         if let Some(report) = operator.report().await {
             checks.observe(&report, asked);
+            // The operator follows an alarm about the store once two reports in a row have it, with no fault between.
+            let steps = operations.steps_for_store(&report);
+            let is_calm = !operator.world.ledger.has_fault_since(asked - REPORT_EVERY);
+            if let Some(words) = steps.intersection(&earlier).next().filter(|_| is_calm).cloned()
+                && following.is_finished()
+            {
+                let (operations, mut dice) = (operations.clone(), Dice::new(sim.random(u64::MAX)));
+                following = sim.spawn(async move { operations.take_step_for_store(&words, &mut dice).await });
+            }
+            earlier = steps;
             // A key cannot return to a new owner's wallet before this step, which the alarm names.
             let mut alarms = report.nodes.iter().flat_map(|node| &node.alarms);
             if operator.world.until_healing(Duration::MAX).is_zero()
@@ -123,9 +135,10 @@ async fn play(
     let faults = operations.faults.clone();
     let (attendant, approves) = (operator.clone(), dice.one_in(2));
     let _attendant = sim.spawn(async move { attendant.attend(approves).await });
+    operator.start_client();
     operations.set_up(schedule.workers, &mut dice).await;
 
-    let _monitor = sim.spawn(monitor(operator.clone(), checks.clone()));
+    let _monitor = sim.spawn(monitor(operator.clone(), operations.clone(), checks.clone()));
     schedule.is_busy.then(|| sim.keep_hosts_busy());
     let start = sim.now();
     world.trace().step("the cluster is set up");
@@ -152,7 +165,12 @@ async fn play(
         async |report: &_| operations.answer_alarms(report, &mut Dice::new(sim.random(u64::MAX))).await;
     let settle = async || {
         operations.update_latecomers().await;
-        checks.settle(async || operator.read("monitor report").await.ok(), &answer).await.map(drop)
+        let report = async || operator.read("monitor report").await.ok();
+        checks.settle(&report, &answer).await?;
+        if operator.until_store_serves().await? {
+            checks.settle(&report, &answer).await?;
+        }
+        Ok(())
     };
     let Some(epilogue) = schedule.epilogue else { return settle().await };
     settle().await?;

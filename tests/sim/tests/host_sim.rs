@@ -132,6 +132,22 @@ fn a_dead_node_is_reported_until_it_is_removed() {
 }
 
 #[test]
+fn the_store_keeps_its_writes_through_a_move_and_the_leave_of_its_home() {
+    let summary = play_on(3, &["10:service-move:1,70:leave:1"]);
+    assert_reached(
+        &summary,
+        &["service move", "moves the store off a node that refuses", "deletes a copy that was set aside"],
+    );
+}
+
+#[test]
+fn a_restored_home_stays_closed_until_the_owner_accepts_the_loss() {
+    let summary = play_on(3, &["10:recent-snapshot:1"]);
+    assert_reached(&summary, &["operator accepts a restored home"]);
+    assert_alarm_clears(&summary, "home-store");
+}
+
+#[test]
 fn every_mutant_still_applies() {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     let patches = Vec::from_iter(

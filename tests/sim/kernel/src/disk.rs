@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::descriptor::Id;
+use crate::kernel::MILLISECOND;
 use crate::rng::Rng;
 use crate::syscall::Stop;
 
@@ -61,6 +62,16 @@ impl Content {
         self.length = length;
     }
 
+    /// `SEEK_DATA` or `SEEK_HOLE`. The end of the file counts as a hole.
+    pub fn seek(&self, offset: u64, wants_data: bool) -> Option<u64> {
+        let mut numbers = offset / PAGE as u64..;
+        let page = match wants_data {
+            true => *self.pages.range(numbers).next()?.0,
+            false => numbers.find(|number| !self.pages.contains_key(number))?,
+        };
+        (offset < self.length).then(|| (page * PAGE as u64).clamp(offset, self.length))
+    }
+
     pub fn allocated_bytes(&self) -> u64 {
         (self.pages.len() * PAGE) as u64
     }
@@ -77,6 +88,10 @@ pub struct Inode {
     pub uid: u32,
     pub gid: u32,
     pub modified: u64,
+    /// `st_ctime`.
+    pub changed: u64,
+    /// The number of its names.
+    pub links: u64,
     pub is_volatile: bool,
     /// Of a file; the target of a symbolic link.
     pub content: Content,
@@ -91,6 +106,17 @@ pub struct Inode {
 impl Inode {
     pub fn is(&self, kind: u32) -> bool {
         self.mode & libc::S_IFMT == kind
+    }
+
+    /// Computing takes no time, so changes at the same moment get consecutive nanoseconds.
+    pub fn touch(&mut self, now: u64) {
+        let is_same_moment = (now..now + MILLISECOND).contains(&self.changed);
+        self.changed = if is_same_moment { self.changed + 1 } else { now };
+    }
+
+    pub fn modify(&mut self, now: u64) {
+        self.touch(now);
+        self.modified = self.changed;
     }
 
     fn lose_unsynced(&mut self, rng: &mut Rng) {
@@ -208,7 +234,8 @@ impl Disk {
         self.last_number += 1;
         let (number, is_volatile) = (self.last_number, place.parent.borrow().is_volatile);
         let device = place.parent.borrow().device;
-        let inode = Inode { number, device, mode, uid, gid: uid, modified, is_volatile, ..Inode::default() };
+        let mut inode = Inode { number, device, mode, uid, gid: uid, is_volatile, ..Inode::default() };
+        (inode.modified, inode.changed) = (modified, modified);
         let node = Rc::new(RefCell::new(inode));
         self.link(&[(place, Some(node.clone()))]);
         node
@@ -245,6 +272,13 @@ impl Disk {
 
     pub fn sync_all(&mut self) {
         below(&self.root).iter().for_each(|node| self.sync(node));
+    }
+
+    /// `syncfs`.
+    pub fn sync_device(&mut self, device: u64) {
+        let mut nodes = below(&self.root);
+        nodes.retain(|node| node.borrow().device == device);
+        nodes.iter().for_each(|node| self.sync(node));
     }
 
     pub fn is_full(&self, path: &str) -> bool {
@@ -301,9 +335,10 @@ pub fn below(root: &Node) -> Vec<Node> {
 }
 
 fn set(directory: &Node, name: &str, node: Option<Node>) -> Option<Node> {
-    let entries = &mut directory.borrow_mut().entries;
-    match node {
-        Some(node) => entries.insert(name.to_owned(), node),
-        None => entries.remove(name),
-    }
+    node.iter().for_each(|new| new.borrow_mut().links += 1);
+    let old = match node {
+        Some(node) => directory.borrow_mut().entries.insert(name.to_owned(), node),
+        None => directory.borrow_mut().entries.remove(name),
+    };
+    old.inspect(|old| old.borrow_mut().links -= 1)
 }

@@ -39,6 +39,11 @@ impl OpenFile {
             libc::SEEK_SET => 0,
             libc::SEEK_CUR => self.offset,
             libc::SEEK_END => self.node.borrow().content.length,
+            libc::SEEK_DATA | libc::SEEK_HOLE => {
+                let found = self.node.borrow().content.seek(distance as u64, whence == libc::SEEK_DATA);
+                self.offset = found.ok_or(Stop::Errno(libc::ENXIO))?;
+                return Ok(self.offset);
+            }
             _ => return errno(libc::EINVAL),
         };
         (self.offset, self.listing) =
@@ -73,8 +78,8 @@ fn status(node: &Node) -> [u64; 18] {
     let (seconds, nanos) = (inode.modified / SECOND, inode.modified % SECOND);
     let (device, owner) = (1 + inode.device, u64::from(inode.mode) | u64::from(inode.uid) << 32);
     let (size, blocks) = (inode.content.length, inode.content.allocated_bytes() / 512);
-    let head = [device, inode.number, 1, owner, inode.gid.into(), 0, size, 4096, blocks];
-    let times = [seconds, nanos, seconds, nanos, seconds, nanos, 0, 0, 0];
+    let head = [device, inode.number, inode.links, owner, inode.gid.into(), 0, size, 4096, blocks];
+    let times = [seconds, nanos, seconds, nanos, inode.changed / SECOND, inode.changed % SECOND, 0, 0, 0];
     std::array::from_fn(|index| if index < 9 { head[index] } else { times[index - 9] })
 }
 
@@ -103,9 +108,16 @@ impl Kernel {
     }
 
     /// Before each change of `node`: cuts the power if this is the write that the driver chose.
-    fn before_write(&mut self, host: HostId, node: &Node) -> Result<(), Stop> {
-        match &mut self.hosts[host].writes_left {
-            _ if node.borrow().is_volatile => {}
+    fn before_write(&mut self, host: HostId, node: &Node, path: &str) -> Result<(), Stop> {
+        if node.borrow().is_volatile {
+            return Ok(());
+        }
+        let machine = &mut self.hosts[host];
+        let is_its_folder = machine.last_spared.rsplit_once('/').is_some_and(|(folder, _)| folder == path);
+        let is_spared = machine.spared.iter().any(|part| path.contains(part));
+        machine.last_spared = if is_spared { path.into() } else { String::new() };
+        match &mut machine.writes_left {
+            _ if is_spared || is_its_folder => {}
             0 => {}
             1 => {
                 self.power_cut(host);
@@ -130,7 +142,7 @@ impl Kernel {
         if mode & libc::S_IFMT == S_IFDIR && self.hosts[caller.host].disk.is_full(&place.path) {
             return Err(Stop::Errno(libc::ENOSPC));
         }
-        self.before_write(caller.host, &place.parent)?;
+        self.before_write(caller.host, &place.parent, &place.path)?;
         let (uid, now) = (self.process(caller.pid).uid, self.wall_nanos(caller.host));
         Ok(self.hosts[caller.host].disk.create(place, mode & !UMASK, uid, now))
     }
@@ -153,7 +165,9 @@ impl Kernel {
             S_IFLNK if flags & libc::O_PATH == 0 => return errno(libc::ELOOP),
             S_IFDIR if flags & libc::O_ACCMODE != libc::O_RDONLY => return errno(libc::EISDIR),
             S_IFREG if flags & libc::O_DIRECTORY != 0 => return errno(libc::ENOTDIR),
-            S_IFREG if flags & libc::O_TRUNC != 0 => drop(self.truncate(caller.host, &node, 0)?),
+            S_IFREG if flags & libc::O_TRUNC != 0 => {
+                self.truncate(caller.host, &node, &place.path, 0)?;
+            }
             _ => {}
         }
         let id =
@@ -162,9 +176,10 @@ impl Kernel {
         Ok(self.install(caller.pid, id, 0))
     }
 
-    pub fn truncate(&mut self, host: HostId, node: &Node, length: u64) -> Outcome {
-        self.before_write(host, node)?;
+    pub fn truncate(&mut self, host: HostId, node: &Node, path: &str, length: u64) -> Outcome {
+        self.before_write(host, node, path)?;
         let inode = &mut *node.borrow_mut();
+        inode.modify(self.wall_nanos(host));
         inode.is_truncated |= length == 0;
         inode.content.set_length(length);
         Ok(0)
@@ -186,24 +201,30 @@ impl Kernel {
         if at.is_none() {
             file.offset = end;
         }
-        self.before_write(host, &node)?;
+        let path = file.path.clone();
+        self.before_write(host, &node, &path)?;
         node.borrow_mut().content.write(offset, bytes);
-        node.borrow_mut().modified = self.wall_nanos(host);
+        node.borrow_mut().modify(self.wall_nanos(host));
         if flags & libc::O_DSYNC != 0 {
             self.hosts[host].disk.sync(&node);
         }
         Ok(())
     }
 
-    /// Takes up to 10 ms, and one time in 64 up to half a second.
-    pub fn sync(&mut self, caller: Caller, fd: u64) -> Outcome {
+    /// Syncs the file, or its whole file system. Takes up to 10 ms, and one time in 64 up to half a second.
+    pub fn sync(&mut self, caller: Caller, fd: u64, is_whole: bool) -> Outcome {
         let file = self.file(caller, fd).map_err(|_| Stop::Errno(libc::EINVAL))?;
         let (node, path) = (file.node.clone(), file.path.clone());
         let longest = if self.rng.below(64) == 0 { 500 * MILLISECOND } else { 10 * MILLISECOND };
         let duration = self.rng.below(longest);
         self.block(caller.tid, Some(duration))?;
-        self.before_write(caller.host, &node)?;
-        self.hosts[caller.host].disk.sync(&node);
+        self.before_write(caller.host, &node, &path)?;
+        let (disk, device) = (&mut self.hosts[caller.host].disk, node.borrow().device);
+        if is_whole {
+            disk.sync_device(device)
+        } else {
+            disk.sync(&node)
+        }
         self.stats.disk_syncs += 1;
         self.report_change(caller.host, &node, &path);
         Ok(0)
@@ -218,7 +239,7 @@ impl Kernel {
             _ if !node.borrow().entries.is_empty() => return errno(libc::ENOTEMPTY),
             _ => {}
         }
-        self.before_write(caller.host, &node)?;
+        self.before_write(caller.host, &node, &place.path)?;
         self.hosts[caller.host].disk.link(&[(&place, None)]);
         Ok(0)
     }
@@ -240,8 +261,9 @@ impl Kernel {
             Some(old) if !old.borrow().entries.is_empty() => return errno(libc::ENOTEMPTY),
             _ => None,
         };
-        self.before_write(caller.host, &node)?;
+        self.before_write(caller.host, &node, &to.path)?;
         self.hosts[caller.host].disk.link(&[(&from, left), (&to, Some(node.clone()))]);
+        node.borrow_mut().touch(self.wall_nanos(caller.host));
         self.report_change(caller.host, &node, &to.path);
         Ok(0)
     }
@@ -251,7 +273,8 @@ impl Kernel {
         if to.node.is_some() {
             return errno(libc::EEXIST);
         }
-        self.before_write(caller.host, &node)?;
+        self.before_write(caller.host, &node, &to.path)?;
+        node.borrow_mut().touch(self.wall_nanos(caller.host));
         self.hosts[caller.host].disk.link(&[(&to, Some(node))]);
         Ok(0)
     }
@@ -289,6 +312,21 @@ impl Kernel {
             node => status(&node?),
         };
         caller.memory.put_words(buffer, &words).map(|()| 0)
+    }
+
+    /// `utimensat`. Access times are not kept.
+    pub fn set_times(&mut self, caller: Caller, path: [u64; 2], times: u64, flags: u64) -> Outcome {
+        let (node, now) = (self.node_at(caller, path, flags)?, self.wall_nanos(caller.host));
+        let [_, _, seconds, nanos] =
+            if times == 0 { [libc::UTIME_NOW as u64; 4] } else { caller.memory.words(times)? };
+        let inode = &mut *node.borrow_mut();
+        inode.touch(now);
+        match nanos as i64 {
+            libc::UTIME_OMIT => {}
+            libc::UTIME_NOW => inode.modified = now,
+            _ => inode.modified = seconds.saturating_mul(SECOND).saturating_add(nanos),
+        }
+        Ok(0)
     }
 
     pub fn statfs(&mut self, caller: Caller, path: &str, buffer: u64) -> Outcome {

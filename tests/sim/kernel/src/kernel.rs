@@ -57,6 +57,10 @@ pub struct Machine {
     pub disk: Disk,
     /// Writes until the power is cut; 0 for never.
     pub writes_left: u64,
+    /// Parts of the paths whose writes are not counted.
+    pub spared: &'static [&'static str],
+    /// The path of the last write, if that was not counted.
+    pub last_spared: String,
     pub mesh: Option<Mesh>,
     pub listeners: BTreeMap<(u16, Ipv4Addr), Id>,
     /// Where new connections from other hosts arrive instead, by port.

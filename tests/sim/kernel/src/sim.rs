@@ -136,6 +136,8 @@ impl Sim {
             clock_offset_seconds: 0,
             disk: Disk::new(),
             writes_left: 0,
+            spared: &[],
+            last_spared: String::new(),
             mesh: None,
             listeners: BTreeMap::new(),
             diverted: BTreeMap::new(),
@@ -264,6 +266,12 @@ impl Host {
     /// Cuts the power before the `n`-th change or sync of its disk from now on. 0 disarms, as a power cut does.
     pub fn cut_power_at_write(&self, n: u64) {
         self.machine().writes_left = n;
+    }
+
+    /// [`Self::cut_power_at_write`] does not count a write to a path that contains one of these, or the sync of its
+    /// directory that follows.
+    pub fn spare_writes(&self, parts: &'static [&'static str]) {
+        self.machine().spared = parts;
     }
 
     pub fn snapshot(&self) -> Snapshot {

@@ -178,16 +178,17 @@ impl Kernel {
                 let [flags, mode] = caller.memory.words(c)?;
                 self.open_file(caller, [a, b], flags as i32, mode as u32)
             }
-            SYS_sync | SYS_syncfs => {
+            SYS_sync => {
                 self.hosts[caller.host].disk.sync_all();
                 Ok(0)
             }
             SYS_pread64 => caller.give(b, &self.file(caller, a)?.read(Some(d), c as usize)?),
             SYS_lseek => self.file(caller, a)?.seek(b as i64, c as i32),
             SYS_getdents64 => caller.give(b, &self.file(caller, a)?.list(c as u32 as usize)),
-            SYS_fsync | SYS_fdatasync => self.sync(caller, a),
+            SYS_fsync | SYS_fdatasync | SYS_syncfs => self.sync(caller, a, number == SYS_syncfs),
             SYS_ftruncate => {
-                self.node_at(caller, [a, 0], 0).and_then(|it| self.truncate(caller.host, &it, b))
+                let (node, path) = self.file(caller, a).map(|it| (it.node.clone(), it.path.clone()))?;
+                self.truncate(caller.host, &node, &path, b)
             }
             SYS_flock => self.flock(caller, a, b as i32),
             SYS_stat => self.stat(caller, [CWD, a], 0, b),
@@ -202,7 +203,8 @@ impl Kernel {
                 self.file(caller, a).map(|it| it.path.clone()).and_then(|it| self.statfs(caller, &it, b))
             }
             SYS_access => self.node_at(caller, [CWD, a], 0).map(|_| 0),
-            SYS_faccessat | SYS_faccessat2 | SYS_utimensat => self.node_at(caller, [a, b], 0).map(|_| 0),
+            SYS_faccessat | SYS_faccessat2 => self.node_at(caller, [a, b], 0).map(|_| 0),
+            SYS_utimensat => self.set_times(caller, [a, b], c, d),
             SYS_mkdir | SYS_mkdirat => {
                 let (path, mode) = if number == SYS_mkdir { ([CWD, a], b) } else { ([a, b], c) };
                 let place = self.place(caller, path, false)?;
@@ -240,12 +242,14 @@ impl Kernel {
         let node = self.node_at(caller, path, 0)?;
         let kind = node.borrow().mode & S_IFMT;
         node.borrow_mut().mode = kind | mode as u32 & 0o7777;
+        node.borrow_mut().touch(self.wall_nanos(caller.host));
         Ok(0)
     }
 
     fn chown(&mut self, caller: Caller, path: [u64; 2], flags: u64, ids: [u64; 2]) -> Outcome {
         let node = self.node_at(caller, path, flags)?;
         let inode = &mut *node.borrow_mut();
+        inode.touch(self.wall_nanos(caller.host));
         for (id, new) in [&mut inode.uid, &mut inode.gid].into_iter().zip(ids) {
             *id = if new as u32 == u32::MAX { *id } else { new as u32 };
         }

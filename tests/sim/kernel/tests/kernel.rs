@@ -10,6 +10,8 @@ use orama_sim_kernel::{Exec, Exit, Host, Link, Mesh, Output, Peer, Process, Prog
 const SECOND: Duration = Duration::from_secs(1);
 
 mod like_linux {
+    use std::os::fd::AsRawFd as _;
+    use std::os::unix::fs::{FileExt as _, MetadataExt as _};
     use std::os::unix::net::UnixStream;
     use std::sync::mpsc;
 
@@ -41,6 +43,39 @@ mod like_linux {
         assert_eq!(fs::read_dir(&root).unwrap().count(), 3);
         fs::remove_dir_all(&root).unwrap();
         assert!(!root.exists());
+    }
+
+    #[test]
+    fn holes_links_and_times() {
+        const MIB: u64 = 1 << 20;
+        let root = std::env::temp_dir().join(format!("orama-sim-kernel-holes-{}", std::process::id()));
+        fs::create_dir_all(&root).unwrap();
+        let file = File::create_new(root.join("file")).unwrap();
+        file.set_len(32 * MIB).and_then(|()| file.write_all_at(&[7; 4096], 8 * MIB)).unwrap();
+        // SAFETY: the descriptor is open, and the call takes no pointer.
+        let seek = |from: u64, what| unsafe { libc::lseek(file.as_raw_fd(), from as i64, what) };
+        assert_eq!([seek(5, libc::SEEK_HOLE), seek(5, libc::SEEK_DATA)], [5, 8 << 20]);
+        assert!(((8 << 20) + 4096..16 << 20).contains(&seek(8 * MIB, libc::SEEK_HOLE)));
+        assert_eq!([seek(16 * MIB, libc::SEEK_DATA), seek(32 * MIB, libc::SEEK_HOLE)], [-1, -1]);
+
+        fs::hard_link(root.join("file"), root.join("link")).unwrap();
+        assert_eq!(file.metadata().unwrap().nlink(), 2);
+        fs::rename(root.join("link"), root.join("other")).unwrap();
+        fs::remove_file(root.join("file")).unwrap();
+        assert_eq!(file.metadata().unwrap().nlink(), 1);
+
+        let changed = || file.metadata().map(|it| (it.ctime(), it.ctime_nsec())).unwrap();
+        let write = || file.write_all_at(&[8], 8 * MIB);
+        let backdate = || file.set_modified(std::time::UNIX_EPOCH + 7 * SECOND);
+        for change in [&write as &dyn Fn() -> _, &|| file.set_len(MIB), &backdate] {
+            let before = changed();
+            // Linux takes these times from a clock that ticks every few milliseconds.
+            std::thread::sleep(SECOND / 50);
+            change().unwrap();
+            assert!(changed() > before);
+        }
+        assert_eq!(file.metadata().unwrap().mtime(), 7);
+        fs::remove_dir_all(&root).unwrap();
     }
 
     #[test]
@@ -124,7 +159,7 @@ fn finish(sim: &Sim, guest: &Process) -> String {
 fn what_passes_on_linux_passes_in_the_simulation() {
     for seed in 0..20 {
         let (sim, host, _) = hosts(seed);
-        assert!(finish(&sim, &start(&host, "like_linux::", "")).contains("4 passed"));
+        assert!(finish(&sim, &start(&host, "like_linux::", "")).contains("5 passed"));
     }
 }
 

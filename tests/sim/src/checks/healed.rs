@@ -143,6 +143,9 @@ fn is_complete(world: &World, members: &[&Node], at: usize, entry: &Entry) -> Ve
         {
             lacking(&|node| node.statements.get("settings").is_some_and(|(_, body)| body.contains(marker)))
         }
+        Request::Home { machine } if stands(&|it| matches!(it, Request::Home { .. })) => {
+            lacking(&|node| !node.is_meant(*machine, entry.began) || node.live.runs_store)
+        }
         Request::Rotate => lacking(&|node| node.secrets.epoch >= count()),
         Request::Succession => lacking(&|node| node.successions.len() as u64 >= count()),
         _ => None,

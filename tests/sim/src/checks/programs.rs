@@ -8,6 +8,7 @@ use super::world::{GATEWAY, SERVICES, World};
 use super::{Verdict, Violation};
 use crate::ledger::{Entry, Harm, Injected, Request};
 use crate::machine::{Event, REBOOT};
+use crate::store::STORE;
 
 /// What `orama_runtime` panics with when a loop is told to.
 const INJECTED: &str = "injected fault";
@@ -62,7 +63,9 @@ pub fn check_event(world: &World, machine: usize, host: &str, version: &str, eve
     let violation = |text| Err(Violation { check: "crash", text, hosts: vec![host.into()] });
     let (program, exit) = match event {
         Event::Hung => return violation(format!("the agent on {host} hangs, and the watchdog resets it")),
-        Event::Ended { program, exit } if program == AGENT || SERVICES.contains(&program.as_str()) => {
+        Event::Ended { program, exit }
+            if [AGENT, STORE].contains(&program.as_str()) || SERVICES.contains(&program.as_str()) =>
+        {
             (program, exit)
         }
         _ => return Ok(()),

@@ -273,7 +273,7 @@ fn only_a_fault_explains_a_panic_or_an_exit() {
 
 #[test]
 fn a_healed_cluster_is_whole_and_agrees() {
-    let cases: [Case; 18] = [
+    let cases: [Case; 19] = [
         (|_| (), ""),
         (plant, ""),
         (|it| it.nodes[1].live.is_unlocked = false, "m1 (n1) is still locked"),
@@ -290,6 +290,7 @@ fn a_healed_cluster_is_whole_and_agrees() {
         (|it| accept(it, Request::Revoke { machine: 1 }, false), "the removed m1 (n1) is still a peer"),
         (|it| it.nodes[1].secrets.prepared = Some(2), "has not switched"),
         (|it| accept(it, Request::Role { machine: 1, is_worker: true }, false), "is not complete on m1"),
+        (|it| accept(it, Request::Home { machine: 2 }, false), "is not complete on m2"),
         (|it| accept(it, Request::Settings { marker: "new".into() }, false), "is not complete on m0"),
         (|it| accept(it, Request::Update { version: "2".into(), is_good: true }, false), "is not complete"),
     ];

@@ -19,6 +19,7 @@ use crate::cluster::Cluster;
 use crate::image::DATA;
 use crate::ledger::{Entry, Harm, Injected, Ledger, Outcome, Request};
 use crate::machine::{Header, Machine};
+use crate::store::STORE;
 
 pub const GUARDIAN: &str = "vault-guardian";
 pub const GATEWAY: &str = "gateway";
@@ -110,6 +111,7 @@ pub struct Live {
     pub version: String,
     /// The process id of each running service.
     pub services: BTreeMap<&'static str, Pid>,
+    pub runs_store: bool,
     /// The keys of the peers on its interface.
     pub mesh: BTreeSet<[u8; 32]>,
 }
@@ -366,6 +368,7 @@ impl World {
                         && !others.any(|agent| sim.would_reach(&host, *agent).is_some()),
                     version: machine.version(),
                     services: SERVICES.into_iter().filter_map(running).collect(),
+                    runs_store: services.contains_key(STORE),
                     mesh: host.mesh(|mesh| mesh.iter().flat_map(|mesh| mesh.peers.keys().copied()).collect()),
                 },
                 Disk::Erased | Disk::Damaged(_) => Live::default(),

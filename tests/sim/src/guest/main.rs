@@ -11,6 +11,7 @@ mod loader;
 mod mesh;
 mod releases;
 mod rqlited;
+mod store;
 mod volume;
 mod web;
 
@@ -34,6 +35,8 @@ fn main() -> ExitCode {
             let is_ready = !rest.contains(&"--fail");
             web::serve(address, move |path| is_ready.then(|| path.into()))
         }
+        ["store", address] => store::serve(address),
+        ["visitor"] => store::visit(),
         ["fail", ..] => Err("this release is broken".into()),
         ["wallets"] => write_wallets(),
         ["update-server"] => releases::serve(),

@@ -25,6 +25,8 @@ impl Machine {
             }
             Request::Mesh(request) => return self.answer_mesh(call, request),
             Request::NextPanic => return boot.borrow_mut().panics = Some(call),
+            Request::NextVisit { last } => return boot.borrow_mut().visit = Some((call, last)),
+            Request::Name => return reply(call, self.name()),
             Request::Wait { pid } => {
                 let child =
                     boot.borrow_mut().children.remove(&pid).expect("the agent waits once for a child");
@@ -89,7 +91,7 @@ impl Machine {
             }
             Some("orama-gateway") => (&programs.gateway, None),
             Some("vault-guardian") => (&programs.guardian, None),
-            Some(name @ ("rqlited" | "echo")) => (&programs.guest, Some(name)),
+            Some(name @ ("rqlited" | "echo" | "store")) => (&programs.guest, Some(name)),
             _ => return Err(format!("cannot start {binary}: no such file")),
         };
         let args = [service.clone()].into_iter().chain(subcommand.map(Into::into)).chain(args).collect();

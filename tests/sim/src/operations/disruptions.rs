@@ -8,6 +8,7 @@ use crate::machine::Machine;
 use crate::operator::{Command, Ended, node_id};
 use crate::raft::REGISTRY;
 use crate::schedule::Dice;
+use crate::store::STORE;
 
 impl Operations {
     pub(super) async fn reboot_several(&self, dice: &mut Dice) -> Option<()> {
@@ -69,13 +70,18 @@ impl Operations {
         let is_needless = move |ended: &Ended| {
             let is_demoted =
                 service == REGISTRY && this.is_worker(&machine) && matches!(ended.code, Some(1 | 5));
-            is_demoted || this.world.is_discarded(&machine) || machine.services().contains_key(&service)
+            let has_moved = service == STORE
+                && this.operator.store_home().is_some_and(|home| home.index() != machine.index());
+            is_demoted
+                || has_moved
+                || this.world.is_discarded(&machine)
+                || machine.services().contains_key(&service)
         };
         Some(self.operator.request(request, &command.unless(is_needless), dice).await)
     }
 
     /// A command that is no longer needed once the machine's removal has begun.
-    fn while_member(&self, machine: &Machine, words: String) -> Command {
+    pub(super) fn while_member(&self, machine: &Machine, words: String) -> Command {
         let (operator, machine) = (self.operator.clone(), machine.clone());
         Command::new(words).unless(move |_| !operator.is_member(&machine))
     }

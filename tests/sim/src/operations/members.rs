@@ -244,10 +244,10 @@ impl Operations {
             _ => {
                 let command = Command::new(format!("node leave {id} --yes {WAIT}"));
                 let first = command.clone().unless(|ended| ended.error.contains("waiting for a new node"));
-                let mut ended = self.operator.request(leave.clone(), &first, dice).await;
+                let mut ended = self.request_without_store(&machine, (leave.clone(), first), dice).await;
                 if !ended.is_ok() {
                     self.grow(dice).await;
-                    ended = self.operator.request(leave, &command, dice).await;
+                    ended = self.request_without_store(&machine, (leave, command), dice).await;
                 }
                 ended
             }
@@ -317,7 +317,8 @@ impl Operations {
             (machine.index(), format!("node {} {} --yes {WAIT}", operation.name(), node_id(&machine)?));
         // Until it is known, the node does not count as control plane.
         self.workers.borrow_mut().insert(index);
-        let ended = self.finish(Request::Role { machine: index, is_worker }, words, dice).await;
+        let request = (Request::Role { machine: index, is_worker }, Command::new(words));
+        let ended = self.request_without_store(&machine, request, dice).await;
         if ended.is_ok() != is_worker {
             self.workers.borrow_mut().remove(&index);
         }

@@ -31,16 +31,18 @@ const NEW_NETWORK: [u8; 3] = [198, 51, 100];
 
 impl Operations {
     /// Restores a node's disk from a recent snapshot, whose shares still exist, or an old one, whose shares
-    /// are deleted. The cluster has quorum without that node, so every acknowledged write has another copy.
+    /// are deleted. The cluster has quorum without that node, so every write to the registry has another copy.
     pub(super) async fn restore_snapshot(&self, operation: Operation, dice: &mut Dice) -> Option<()> {
         // A new owner replaces the recovery file, which then opens no earlier snapshot.
         let _owner = self.claim(Subject::Owner).await?;
         let _members = self.claim(Subject::Membership).await?;
         let mut members = dice.several(self.operator.members(), usize::MAX);
+        let home = self.operator.store_home().filter(|_| dice.one_in(3));
+        members.sort_by_key(|it| home.as_ref().is_none_or(|home| home.index() != it.index()));
         let machine = members.remove(members.iter().position(|it| self.can_lose(it))?);
         let (sim, raft) = (self.world.sim(), self.world.cluster.raft());
         self.world.trace().step(format_args!("snapshot of {}", machine.name()));
-        let snapshot = machine.snapshot(raft);
+        let (snapshot, taken) = (machine.snapshot(raft), sim.now());
         if operation == Operation::OldSnapshot {
             self.outage(from_ref(&machine), OUTAGE).await;
             self.until_unlocked(from_ref(&machine)).await;
@@ -55,6 +57,7 @@ impl Operations {
         self.world.trace().step(format_args!("{} is restored from its snapshot", machine.name()));
         self.faults.switch_off(from_ref(&machine));
         machine.restore(snapshot, raft);
+        self.operator.note_restore(&machine, taken);
         self.faults.switch_on(from_ref(&machine));
         if !witnesses.is_empty() {
             self.outage(witnesses, dice.span(60, 120)).await;

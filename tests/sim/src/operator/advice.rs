@@ -19,8 +19,17 @@ const READS: [&str; 11] = [
 /// The operator gives up a node or overrides a check only where a runbook says so.
 const DRASTIC: [&str; 3] = ["--force", "revoke", "leave"];
 /// Without a terminal these need `--yes`, as docs/operate/scripts.md says.
-const CONFIRMED: [&str; 5] =
-    ["release finalize", "cluster rotate", "cluster checkpoint", "config revert", "node unlock --all"];
+const CONFIRMED: [&str; 9] = [
+    "release finalize",
+    "cluster rotate",
+    "cluster checkpoint",
+    "config revert",
+    "node unlock --all",
+    "service move",
+    "service accept",
+    "service enable",
+    "service set-aside",
+];
 
 /// The commands in backticks that change something and have no placeholder, without the word `orama`.
 pub fn commands(text: &str) -> impl Iterator<Item = String> {
