@@ -28,6 +28,7 @@ crate::facts::claim_publisher!(Homes);
 /// With a damaged file the node's counter is behind, so its services wait for the owner.
 const FILE: StateFile<StoredCopies> =
     StateFile { name: "copies.json", limit_bytes: 64 * 1024, if_damaged: Some(StoredCopies::default) };
+const UNREADABLE_ALARM: &str = "homes";
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// The pause while a service is stopping, and its clients wait for the move.
 const STOP_POLL: Duration = Duration::from_millis(50);
@@ -75,6 +76,21 @@ pub fn awaits_data(facts: &Facts, service: &str) -> bool {
     facts.own_home(service).is_some_and(|home| generation < home.generation)
 }
 
+/// Fails while a staged copy is complete, and the settings that decide about it have not been carried out.
+pub fn check_target(facts: &Facts, service: &str, staged: &Move) -> io::Result<()> {
+    let revision = facts.placement_revision();
+    match staged.generation()? {
+        Some(generation)
+            if generation > revision
+                || awaits_data(facts, service)
+                    && facts.home(service).is_some_and(|it| it.generation == generation) =>
+        {
+            Err(io::Error::other("this node is about to take over the data of another move; try again"))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
 /// Fails unless this node's copy is the current one. With `frozen_by`, the settings with that sequence number must
 /// also be the latest, and have stopped the service for a move.
 pub fn check_source(facts: &Facts, service: &str, frozen_by: Option<u64>) -> Result<(), String> {
@@ -117,16 +133,27 @@ async fn blocking<T: Send + 'static>(
 
 /// Publishes a change once it is stored.
 async fn edit(facts: &Facts, change: impl FnOnce(&mut Copies)) -> Result<(), String> {
+    store(facts, change, false).await
+}
+
+/// Publishes a change that holds services, even if it cannot be stored.
+async fn edit_in_any_case(facts: &Facts, change: impl FnOnce(&mut Copies)) -> Result<(), String> {
+    store(facts, change, true).await
+}
+
+async fn store(facts: &Facts, change: impl FnOnce(&mut Copies), in_any_case: bool) -> Result<(), String> {
     let _turn = facts.shared_copies(PUBLISHER).editing.lock().await;
-    let (before, mut after) = (facts.copies(), facts.copies());
+    let (before, mut after, mut written) = (facts.copies(), facts.copies(), Ok(()));
     change(&mut after);
     if after.stored != before.stored && before.counter_at_boot.is_some() {
         let root = facts.statements().open_volume().ok_or("the volume is closed")?.to_owned();
         let stored = after.stored.clone();
-        blocking(move || FILE.write(&root, &stored).map_err(io::Error::other)).await?;
+        written = blocking(move || FILE.write(&root, &stored).map_err(io::Error::other)).await;
     }
-    facts.publish_copies(PUBLISHER, after);
-    Ok(())
+    if written.is_ok() || in_any_case {
+        facts.publish_copies(PUBLISHER, after);
+    }
+    written
 }
 
 /// Makes the service's folder the current copy.
@@ -134,7 +161,7 @@ async fn take(facts: &Facts, service: &str, generation: u64) -> Result<(), Strin
     facts.copies().counter_at_boot.ok_or("the node has not read its record of copies yet; try again")?;
     edit(facts, |copies| {
         let folder = copies.stored.services.entry(service.into()).or_default();
-        *folder = Folder { generation: generation.max(folder.generation), rewound_from: None };
+        *folder = Folder { generation: generation.max(folder.generation), ..Folder::default() };
         copies.missing.remove(service);
         copies.chosen.insert(service.into());
     })
@@ -148,15 +175,29 @@ async fn load(facts: &Facts, volume_root: &Path) -> Result<(), String> {
     let (root, policies) = (volume_root.to_owned(), unshared(facts));
     let (stored, missing) = blocking(move || {
         let stored = FILE.read(&root).map_err(io::Error::other)?.unwrap_or_default();
-        let had_data = policies.iter().filter(|it| stored.services.contains_key(&it.name));
-        let missing = had_data.filter(|it| !folder_of(it).exists()).map(|it| it.name.clone()).collect();
+        let lacks = |policy: &Arc<Policy>| {
+            let (folder, data) = (stored.services.get(&policy.name)?, folder_of(policy));
+            (!data.exists() || folder.missing.as_ref() == Some(&data)).then(|| (policy.name.clone(), data))
+        };
+        let missing = BTreeMap::from_iter(policies.iter().filter_map(lacks));
         Ok((stored, missing))
     })
     .await?;
     edit(facts, |copies| {
+        let missing = missing.keys().cloned().collect();
         *copies = Copies { counter_at_boot: Some(stored.counter), stored, missing, ..Copies::default() }
     })
-    .await
+    .await?;
+    // A restore that fails can leave an empty folder, which the next boot must not take for the data.
+    let remember = |copies: &mut Copies| {
+        for (name, data) in missing {
+            copies.stored.services.entry(name).or_default().missing = Some(data);
+        }
+    };
+    if let Err(why) = edit_in_any_case(facts, remember).await {
+        tracing::warn!("cannot record that a data folder is missing: {why}");
+    }
+    Ok(())
 }
 
 /// Returns if the file cannot be read, so that the supervisor starts it again.
@@ -164,8 +205,14 @@ async fn follow(facts: &Facts, volume_root: &Path) {
     let (mut node, mut profiles, mut held_since) = (facts.watch(), facts.watch_profiles(), BTreeMap::new());
     while node.wait_for(|node| node.volume_ready).await.is_ok() {
         if let Err(why) = load(facts, volume_root).await {
-            return tracing::error!("cannot read the record of this node's copies: {why}");
+            // The boot does not wait for this hold.
+            let _ = edit(facts, |copies| copies.check = DiskCheck::Unanswered).await;
+            let text = format!(
+                "services with data of their own do not start: {why}; reboot the node to check its volume"
+            );
+            return facts.set_alarm(UNREADABLE_ALARM, &text);
         }
+        facts.clear_alarm(UNREADABLE_ALARM);
         let mut pause = LOOK_EVERY;
         for policy in unshared(facts) {
             let followed = follow_home(facts, volume_root, &policy).await;
@@ -205,13 +252,19 @@ async fn follow_home(facts: &Facts, volume_root: &Path, policy: &Policy) -> Resu
             )
             .await?;
             // The generation records that this is done, so that data that is put here later stays.
-            let done = Folder { generation: home.generation, rewound_from: None };
+            let done = Folder { generation: home.generation, ..Folder::default() };
             edit(facts, |copies| drop(copies.stored.services.insert(name.clone(), done))).await?;
         }
         _ if home.is_some_and(|home| home.moving_to == own_id) => {}
         _ => {
             let known = facts.clone();
-            blocking(move || staged.discard_if_idle(ABANDONED_AFTER, &|| known.check_running())).await?;
+            blocking(move || {
+                let is_spent = staged.generation()?.is_some_and(|it| it == folder.generation);
+                staged.discard_if_idle(if is_spent { Duration::ZERO } else { ABANDONED_AFTER }, &|| {
+                    known.check_running()
+                })
+            })
+            .await?;
         }
     }
     Ok(true)

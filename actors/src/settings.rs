@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::{Actor, ActorFutureExt, AsyncContext, AtomicResponse, Context, Handler, Message, WrapFuture};
-use futures_util::stream::{Stream, unfold};
+use futures_util::stream::{Stream, StreamExt as _, unfold};
 use orama_config::network::UplinkConfig;
 use orama_protocol::agent::ServiceState;
 use orama_protocol::peers::is_heard;
@@ -311,6 +311,13 @@ impl Actor for SettingsActor {
         context.add_message_stream(on_change(facts, facts.statements().changes(), Reconcile));
         context.add_message_stream(on_change(facts, facts.secrets().watch_credentials(), Reconcile));
         context.add_message_stream(on_change(facts, facts.watch_machines(), Place));
+        // A node learns a service's first home from its peers, and from then on has no trial of it to wait for.
+        let (known, mut away) = (facts.clone(), facts.away_from_home());
+        let has_moved = move |_: &Reconcile| {
+            let now = known.away_from_home();
+            std::future::ready(std::mem::replace(&mut away, now.clone()) != now)
+        };
+        context.add_message_stream(on_change(facts, facts.watch_profiles(), Reconcile).filter(has_moved));
         context.spawn(Rc::clone(&self.setup).alternate_while_locked().into_actor(self));
     }
 }
@@ -346,7 +353,8 @@ impl Handler<Reconcile> for SettingsActor {
 
     fn handle(&mut self, _: Reconcile, context: &mut Self::Context) -> Self::Result {
         self.handle(Place, context);
-        let (setup, (latest, node_id)) = (Rc::clone(&self.setup), inputs(&self.setup.facts));
+        let (setup, (mut latest, node_id)) = (Rc::clone(&self.setup), inputs(&self.setup.facts));
+        latest.away = setup.facts.away_from_home();
         let is_worker = setup.facts.is_worker(&node_id);
         let plan =
             setup.state.step(|machine| machine.step(&latest, &node_id, is_worker, &setup.runs.borrow()));

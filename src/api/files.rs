@@ -68,9 +68,16 @@ async fn step(
     outflows.cancel(&export);
     imports.cancel(&folder.name);
     let is_cancelled = imports.watch(&folder.name);
-    // The lock also keeps steps, which may take minutes, from using up the API's few blocking threads.
-    let turn = tokio::time::timeout(TURN_LIMIT, folder.facts().data_folders().lock()).await;
-    let _turn = turn.map_err(|_| Error::other("another copy is being made; try again"))?;
+    let busy = |_| Error::other("another copy is being made; try again");
+    let _own_turn = tokio::time::timeout(TURN_LIMIT, imports.turn(&folder.name)).await.map_err(busy)?;
+    // The lock also keeps steps, which may take minutes, from using up the API's few blocking threads. An import may
+    // take hours, but has a thread of its own and touches no data folder.
+    let _turn = match matches!(step, FilesStep::Check) && options.export {
+        true => None,
+        false => {
+            Some(tokio::time::timeout(TURN_LIMIT, folder.facts().data_folders().lock()).await.map_err(busy)?)
+        }
+    };
     let mut reply = FilesReply::default();
     match step {
         FilesStep::Pack => reply = folder.back_up(options.stream.then_some(outflows)).await?,

@@ -106,11 +106,6 @@ impl Pass {
         let (&Query { step, offset, frozen_by, .. }, facts) = (query, self.facts.clone());
         // The key differs from that of the service's export, which may run at the same time.
         let key = format!("{}/move", self.name);
-        if homes::awaits_data(&facts, &self.name)
-            && facts.home(&self.name).is_some_and(|it| it.moved_from.is_some())
-        {
-            return Err(Error::other("this node is taking over the data of an earlier move; try again"));
-        }
         match step {
             Step::Read => {
                 let piece = outflows.read(&key, offset).await;
@@ -118,6 +113,7 @@ impl Pass {
             }
             Step::Index => outflows.start(&facts, &key, move |output, go_on| {
                 let _turn = lock(&self.digests);
+                self.await_settings(go_on)?;
                 std::io::copy(&mut self.staged.begin_pass(go_on)?, output).map(drop)
             })?,
             Step::Send => {
@@ -138,11 +134,24 @@ impl Pass {
             Step::Discard => {
                 outflows.cancel(&key);
                 let digests = Arc::clone(&self.digests);
-                self.work(|pass, go_on| pass.staged.discard(go_on)).await?;
+                self.work(|pass, go_on| pass.await_settings(go_on).and_then(|()| pass.staged.discard(go_on)))
+                    .await?;
                 digests.try_lock().into_iter().for_each(|mut digests| *digests = Digests::default());
             }
         }
         Ok(b"{}".into())
+    }
+
+    /// The settings that cancel or repeat a move may have been stored only a moment ago.
+    fn await_settings(&self, go_on: GoOn<'_>) -> Result<()> {
+        let began = orama_runtime::now();
+        loop {
+            match homes::check_target(&self.facts, &self.name, &self.staged) {
+                Err(_) if orama_runtime::elapsed(began) < STOP_MARGIN => go_on()?,
+                checked => return checked,
+            }
+            std::thread::sleep(STOP_POLL);
+        }
     }
 
     fn send(

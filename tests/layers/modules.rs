@@ -32,7 +32,7 @@ const ACTOR_LAYERS: Layers = &[
     "secrets settings statements unlock",
     "services",
     "service",
-    "custody",
+    "custody homes",
     "peers shares wg",
 ];
 
@@ -177,7 +177,7 @@ fn the_actors_imports_point_down_and_form_no_cycle() {
 
 #[test]
 fn each_top_level_module_of_the_actors_is_an_actor_in_the_registry() {
-    const OTHERS: [&str; 6] = ["compat", "held", "lib", "registry", "serving", "shared"];
+    const OTHERS: [&str; 7] = ["compat", "held", "homes", "lib", "registry", "serving", "shared"];
     let sources = BTreeMap::from_iter(sources());
     let registry = &sources["actors/src/registry.rs"];
     for (path, text) in &sources {

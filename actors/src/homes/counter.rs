@@ -3,7 +3,7 @@
 //! that the disk went back. The node authenticates each value, so no peer can stop a service by inventing one.
 
 use std::net::Ipv4Addr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -12,7 +12,7 @@ use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
 
 use super::witness::{Reply, Request};
-use super::{PUBLISHER, edit, unshared};
+use super::{PUBLISHER, edit, edit_in_any_case, unshared};
 use crate::facts::Facts;
 use crate::facts::copies::{Copies, DiskCheck, Stamp};
 use crate::peers;
@@ -31,13 +31,13 @@ const SKIP: u64 = 1 << 20;
 
 pub(super) async fn run(facts: &Facts) {
     let _or_shutdown = facts.watch().wait_for(|node| node.volume_ready).await.map(drop);
-    let (began, boot) = (orama_runtime::now(), boot_name());
+    let (began, boot, mut behind_since) = (orama_runtime::now(), boot_name(), None);
     loop {
         let is_known = facts.node().listed || facts.custody().is_some() || facts.enrolled_now();
         if is_known
             && facts.node().volume_ready
             && facts.copies().counter_at_boot.is_some()
-            && let Err(why) = round(facts, boot, orama_runtime::elapsed(began)).await
+            && let Err(why) = round(facts, boot, orama_runtime::elapsed(began), &mut behind_since).await
         {
             tracing::debug!("cannot store the disk's counter: {why}");
         }
@@ -52,7 +52,12 @@ fn boot_name() -> &'static str {
     NAME.get_or_init(|| format!("{:08x}{:08x}", orama_runtime::jitter(), orama_runtime::jitter()))
 }
 
-async fn round(facts: &Facts, boot: &str, since_boot: Duration) -> Result<(), String> {
+async fn round(
+    facts: &Facts,
+    boot: &str,
+    since_boot: Duration,
+    behind_since: &mut Option<Instant>,
+) -> Result<(), String> {
     let (key, check) = (lock(&facts.shared_copies(PUBLISHER).stamp_key).clone(), facts.copies().check);
     let is_in_use = unshared(facts).iter().any(|policy| facts.may_run(&policy.name));
     if !is_in_use && check == DiskCheck::Answered {
@@ -70,23 +75,21 @@ async fn round(facts: &Facts, boot: &str, since_boot: Duration) -> Result<(), St
     let replies = Vec::from_iter(join_all(asked).await.into_iter().flatten().map(Option::unwrap_or_default));
 
     let stamps = Vec::from_iter(replies.iter().filter_map(|reply| reply.stamp.as_ref()));
-    let noticed = edit(facts, |copies| notice(copies, &stamps, boot, &key)).await;
-    if noticed.is_err() {
-        // The services must stay down even if the finding cannot be stored.
-        edit(facts, |copies| copies.check = DiskCheck::Pending).await?;
-        return noticed;
-    }
+    // The services must stay down even if the finding cannot be stored. The witnesses then repeat it at the next boot.
+    let noticed = edit_in_any_case(facts, |copies| notice(copies, &stamps, boot, &key)).await;
     if check != DiskCheck::Answered {
         let is_behind = replies.iter().any(|reply| reply.revision > facts.placement_revision());
+        let is_behind = is_behind
+            && orama_runtime::elapsed(*behind_since.get_or_insert_with(orama_runtime::now)) < SETTINGS_LIMIT;
         let lacks_home = !facts.enrolled_now() && unshared(facts).iter().any(|it| facts.lacks_home(&it.name));
         let next = match judge((replies.len(), witnesses.len()), since_boot) {
-            DiskCheck::Answered if is_behind && since_boot < SETTINGS_LIMIT => check,
+            DiskCheck::Answered if is_behind => check,
             _ if lacks_home && since_boot < MAJORITY_LIMIT => check,
             next => next,
         };
         edit(facts, |copies| copies.check = next).await?;
     }
-    Ok(())
+    noticed
 }
 
 fn witnesses(facts: &Facts) -> Vec<Ipv4Addr> {

@@ -8,7 +8,7 @@ const KEY: [u8; 32] = [1; 32];
 
 /// A node that has just booted, and on which `db` has the generation 3.
 fn booted(counter: u64) -> Copies {
-    let services = [("db".to_owned(), Folder { generation: 3, rewound_from: None })].into();
+    let services = [("db".to_owned(), Folder { generation: 3, ..Folder::default() })].into();
     let stored = StoredCopies { counter, services };
     Copies { stored, counter_at_boot: Some(counter), check: DiskCheck::Answered, ..Copies::default() }
 }

@@ -92,7 +92,9 @@ impl SandboxLauncher {
         }
         self.finish_step(service)?;
         note_exports(&self.facts, &self.volume_root, policy, || {
-            policy.data_dir().is_some_and(|it| is_empty(it))
+            // Data that was set aside may come back.
+            let copies = orama_sandbox::DataCopies::of(policy.filesystem.writable.clone());
+            policy.data_dir().is_some_and(|it| is_empty(it)) && copies.list().is_ok_and(|it| it.is_empty())
         });
         let mut variables =
             self.facts.variables().ok_or_else(|| LaunchFailure("the node is not enrolled yet".into()))?;

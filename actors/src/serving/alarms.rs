@@ -37,13 +37,9 @@ pub(super) fn text(service: &str, record: &ServingNodes, view: &View, is_overdue
     let is_open = |owner: &String| destination(owner, record, view).is_some();
     let matters = has_own_data || (spread.has_ports && spread.follows.iter().all(is_open));
     let next = match (has_own_data, view.nodes.contains(holder)) {
-        (true, true) => return_home(service, holder),
+        (_, true) => return_home(service, holder),
         (true, false) => format!("{look}; {}", start_over(service, first)),
-        (false, _) => format!(
-            "bring it back there, or to continue on {}, run {}",
-            first.node_id,
-            steps(service, first, view)
-        ),
+        (false, false) => format!("to continue on {}, run {}", first.node_id, steps(service, first, view)),
     };
     (matters && first.node_id == view.own_id).then(|| {
         format!(

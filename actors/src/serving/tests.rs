@@ -297,6 +297,16 @@ async fn connections_are_closed_when_their_node_goes_until_the_owner_chooses_ano
             );
             assert!(cluster.alarms()[0].contains("connections to db are closed"), "{event} {placed:?}");
             cluster.follow_alarm().await;
+            // A worker runs only the services that are enabled for it, and each has its alarm.
+            for service in ["api", "web"].into_iter().filter(|_| event == "demote") {
+                let step = format!("enable {service} --node {}", id(1));
+                assert!(
+                    service == "api" || cluster.alarms().concat().contains(&step),
+                    "{:?}",
+                    cluster.alarms()
+                );
+                cluster.run(&step).await;
+            }
             assert_eq!(cluster.reached("db").len(), 1, "{event} {placed:?}");
             assert_eq!(cluster.reached("db"), cluster.reached("web"), "{event} {placed:?}");
         }

@@ -1,6 +1,6 @@
 //! The owner's latest settings, as far as this release understands them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use orama_config::settings::credentials::Values;
 use orama_config::settings::homes::Home;
@@ -20,6 +20,8 @@ pub(super) struct Latest {
     /// The credentials of each service. On a worker an entry is `None` until its values have been fetched.
     pub credentials: BTreeMap<String, Option<Values>>,
     pub homes: BTreeMap<String, Home>,
+    /// The services that run only at their home, which is another node.
+    pub away: BTreeSet<String>,
 }
 
 impl Latest {
@@ -38,6 +40,7 @@ impl Latest {
             problems,
             credentials,
             homes,
+            away: BTreeSet::new(),
         }
     }
 }

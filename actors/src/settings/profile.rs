@@ -149,6 +149,7 @@ impl Profile {
             true => !runs_on_worker(&latest.settings, own, &self.shipped.policy),
             false => is_turned_off,
         };
+        let is_off = is_off || latest.away.contains(self.name());
         match is_off {
             // A replica keeps its credentials, since it may have to restart before it has left its group.
             true if self.shipped.policy.cluster.membership.is_some() => {}

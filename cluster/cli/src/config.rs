@@ -284,8 +284,9 @@ pub fn replace_node(
     if !may_be_unfinished && stored.changes(&wanted).is_empty() {
         return Ok(());
     }
-    let after = replaced(signed(&state)?)?;
-    let args = ChangeArgs { dry_run: false, no_wait: false, consent: Consent::GIVEN, wallet: wallet.clone() };
+    // A service that waits for its data cannot pass the trial of a revised profile yet.
+    let (after, no_wait) = (replaced(signed(&state)?)?, wanted.homes() != stored.homes());
+    let args = ChangeArgs { dry_run: false, no_wait, consent: Consent::GIVEN, wallet: wallet.clone() };
     Proposal::exact(gateway.clone(), state, after, output)?.apply(&args, opened, output)
 }
 

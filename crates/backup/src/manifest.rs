@@ -200,7 +200,7 @@ impl Catalog {
             }
             if catalog.folders.len() > BACKUPS_MAX || files > 10 * BACKUPS_MAX {
                 return Err(std::io::Error::other(format!(
-                    "it holds over {BACKUPS_MAX} backups; delete old folders under {BACKUPS}"
+                    "it holds over {BACKUPS_MAX} backups; prune them, or delete the oldest under {BACKUPS}"
                 )));
             }
             Ok(())

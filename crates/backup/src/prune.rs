@@ -71,7 +71,9 @@ struct Verdict {
 }
 
 fn in_doubt(error: &Error) -> Error {
-    invalid(format!("cannot tell which content is needed: {error}; delete that backup's folder"))
+    invalid(format!(
+        "cannot tell which content is needed: {error}; delete that backup's file {MANIFEST}, but not its folder"
+    ))
 }
 
 /// Calls `needed` with the content of each backup that is kept. Fails at a manifest that it cannot verify, since that
@@ -99,7 +101,9 @@ fn judge(
         let manifest = &backup.manifest;
         verdict.finished.insert(id.into());
         verdict.finished.extend(manifest.parts.iter().map(|part| manifest.folder_of(&part.name).into()));
-        if ranking.rank(manifest) >= retention.keep_last
+        // A backup from a clock that was ahead must not displace those that the next one reuses.
+        if age >= 0
+            && ranking.rank(manifest) >= retention.keep_last
             && age >= i64::from(retention.keep_days) * DAY_SECONDS
         {
             verdict.expired.push(id.into());

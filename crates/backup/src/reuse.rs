@@ -61,14 +61,18 @@ impl Reusable {
 
 /// The whole and fresh parts of the cluster's newest backup, by name, provided that it has this key.
 ///
-/// No other backup is considered, because only the newest is safe from a pruning that runs meanwhile.
+/// No other backup is considered, because only the newest is safe from a pruning that runs meanwhile. One that
+/// is dated after `now` does not count.
 pub(crate) fn find(
     source: &dyn Source,
     (owner, key): (&Owner, &BackupKey),
+    now: i64,
     is_fresh: impl Fn(&Part, i64) -> bool,
 ) -> Result<BTreeMap<String, Reusable>> {
     let (catalog, mut found) = (Catalog::read(source)?, BTreeMap::new());
-    let Some(id) = catalog.ids().rfind(|id| began(id, &key.cluster_id).is_some()) else { return Ok(found) };
+    let Some(id) = catalog.ids().rfind(|id| began(id, &key.cluster_id).is_some_and(|at| at <= now)) else {
+        return Ok(found);
+    };
     // After a rotation, whoever had the former secret could have signed a manifest with the former signer.
     let has_key = |it: &Backup| {
         (&it.key.cluster_id, &it.key.recipient, &it.key.signer)

@@ -178,7 +178,7 @@ impl<'a> Writer<'a> {
     pub fn find_reusable(&mut self, owner: &Owner, is_fresh: impl Fn(&Part, i64) -> bool) -> Result<()> {
         let Some(stored) = self.sink.stored() else { return Ok(()) };
         let key = statement::body(&self.manifest.key).map_err(Error::other)?;
-        self.reusable = reuse::find(stored, (owner, &key), is_fresh)?;
+        self.reusable = reuse::find(stored, (owner, &key), self.manifest.at, is_fresh)?;
         Ok(())
     }
 

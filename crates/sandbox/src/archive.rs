@@ -141,12 +141,12 @@ impl Archive {
     }
 
     pub fn discard(&self) -> Result<()> {
-        remove(&self.0)
+        self.discard_while(&|| Ok(()))
     }
 
     /// Like [`Self::discard`]. If `go_on` fails, the next call removes the rest.
     pub fn discard_while(&self, go_on: GoOn<'_>) -> Result<()> {
-        remove_while(&self.0, go_on)
+        self.withdraw_import().and_then(|()| remove_while(&self.0, go_on))
     }
 
     /// Opens the tar file, and removes its name. One that begins with zeros reads as empty, so a partly consumed one

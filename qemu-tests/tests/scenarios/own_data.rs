@@ -32,9 +32,11 @@ fn every_acknowledged_note_stays_readable_through_reboots_a_backup_a_replacement
     let owned = &mut OwnedCluster::prepare(&artifacts, "own-data", Image::Published, 4).or_fail();
     let published = artifacts.image(Image::Published).or_fail();
     kit::unpack(owned.fleet.folder(), &SERVICES);
-    for (name, line, released) in
-        [("postgres", "state = \"one-copy\"", ""), ("notes", "\"postgres.orama.internal\"", "\"${wg_ip}\"")]
-    {
+    for (name, line, released) in [
+        ("postgres", "state = \"one-copy\"", ""),
+        ("notes", "\"postgres.orama.internal\"", "\"${wg_ip}\""),
+        ("notes", "state = \"stateless\"", "after = [\"postgres\"]"),
+    ] {
         let profile = owned.fleet.folder().join(format!("{name}/{name}.toml"));
         let text = fs::read_to_string(&profile).or_fail();
         assert!(text.contains(line), "{text}");

@@ -13,18 +13,29 @@ use orama_sandbox::Archive;
 use super::Options;
 use super::folder::{Folder, is_up};
 
-/// The flags that cancel the services' imports.
+/// What keeps a service's import apart from its other steps.
 #[derive(Default)]
-pub struct Imports(Mutex<BTreeMap<String, Arc<AtomicBool>>>);
+pub struct Imports {
+    cancelled: Mutex<BTreeMap<String, Arc<AtomicBool>>>,
+    turns: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
 
 impl Imports {
     /// Returns the flag that the next [`Self::cancel`] of this service sets.
     pub fn watch(&self, service: &str) -> Arc<AtomicBool> {
-        Arc::clone(lock(&self.0).entry(service.into()).or_default())
+        Arc::clone(lock(&self.cancelled).entry(service.into()).or_default())
+    }
+
+    /// Waits until the service's earlier step has ended.
+    pub async fn turn(&self, service: &str) -> tokio::sync::OwnedMutexGuard<()> {
+        let turn = Arc::clone(lock(&self.turns).entry(service.into()).or_default());
+        turn.lock_owned().await
     }
 
     pub fn cancel(&self, service: &str) {
-        lock(&self.0).remove(service).inspect(|is_cancelled| is_cancelled.store(true, Ordering::Relaxed));
+        lock(&self.cancelled)
+            .remove(service)
+            .inspect(|is_cancelled| is_cancelled.store(true, Ordering::Relaxed));
     }
 }
 

@@ -28,6 +28,9 @@ pub(crate) struct Folder {
     /// only later ones can accept the loss.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewound_from: Option<u64>,
+    /// The path of the folder, if a boot has found it missing. Another release's profile may have another path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing: Option<std::path::PathBuf>,
 }
 
 /// Whether other nodes have told this one, since its boot, how far its disk had come.
@@ -135,7 +138,16 @@ impl Hold {
 impl Facts {
     /// Returns why a service that is placed on this node does not start, and what to do about it.
     pub fn hold(&self, service: &str) -> Option<String> {
-        Some(self.held_by(service)?.text(service, &self.variables()?.node_id))
+        let (hold, node_id) = (self.held_by(service)?, self.variables()?.node_id);
+        Some(match self.holder(service).filter(|home| home.node_id != node_id) {
+            // To accept a spare copy would give up the one that clients use.
+            Some(home) if matches!(hold, Hold::Rewound | Hold::NoData | Hold::Unanswered) => format!(
+                "{service} does not start on this node's spare copy, which may be old or missing; to run it only at its \
+                 home, run `orama service move {service} --to {}`",
+                home.node_id
+            ),
+            _ => hold.text(service, &node_id),
+        })
     }
 
     /// Returns whether the service is placed on this node, and not held.

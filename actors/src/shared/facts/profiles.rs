@@ -85,10 +85,12 @@ impl Profiles {
         self.runs_only_at_home(service) && self.home_id(service).is_none()
     }
 
+    fn is_away(&self, node_id: &str, service: &str) -> bool {
+        self.runs_only_at_home(service) && self.home_id(service).is_some_and(|home| home != node_id)
+    }
+
     fn runs_on(&self, node_id: &str, service: &str) -> bool {
-        let is_away =
-            self.runs_only_at_home(service) && self.home_id(service).is_some_and(|it| it != node_id);
-        !is_away && self.placement.runs_on(node_id, service)
+        !self.is_away(node_id, service) && self.placement.runs_on(node_id, service)
     }
 }
 
@@ -113,6 +115,13 @@ impl Facts {
 
     pub(crate) fn runs_only_at_home(&self, service: &str) -> bool {
         self.0.profiles.borrow().runs_only_at_home(service)
+    }
+
+    /// Returns the services that run only at their home, which is another node.
+    pub(crate) fn away_from_home(&self) -> BTreeSet<String> {
+        let (node_id, profiles) = (self.variables().map(|it| it.node_id), self.0.profiles.borrow());
+        let is_away = |name: &&String| node_id.as_ref().is_some_and(|own| profiles.is_away(own, name));
+        profiles.services.keys().filter(is_away).cloned().collect()
     }
 
     pub(crate) fn lacks_home(&self, service: &str) -> bool {

@@ -103,7 +103,7 @@ impl Former {
 fn not_restored(name: &str, table: &Service, why: &str, output: &Output) {
     let next = match table.profile {
         Some(_) => "save the text below, and apply it with `orama service apply FILE`",
-        None => "set its mode again with `orama service mode`",
+        None => "set its mode again with `orama service mode SERVICE enforce`",
     };
     output.warning(&printable(&format!("a revision of {name} is not restored: {why}; {next}"), 1000));
     table.profile.iter().for_each(|text| output.progress(&printable_lines(text)));

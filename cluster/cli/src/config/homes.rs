@@ -113,10 +113,18 @@ pub fn placed_on(
     Ok(document)
 }
 
-/// Returns whether the settings place the service on the node. One that does not answer counts as control plane.
+/// A node that does not answer counts as control plane.
+pub fn is_worker(state: &ClusterStatements, node_id: &str) -> bool {
+    state
+        .nodes
+        .get(node_id)
+        .and_then(|node| node.profiles.get("registry"))
+        .is_some_and(|registry| !registry.run)
+}
+
+/// Returns whether the settings place the service on the node.
 pub fn runs(settings: &Settings, state: &ClusterStatements, node_id: &str, name: &str) -> bool {
-    let registry = state.nodes.get(node_id).and_then(|node| node.profiles.get("registry"));
-    match registry.is_some_and(|registry| !registry.run) {
+    match is_worker(state, node_id) {
         true => settings.assigns(node_id, name),
         false => settings.service_on(node_id, name).run != Some(false),
     }

@@ -96,7 +96,7 @@ pub fn run(
     let mut cluster = Cluster::connect(&enroll_args, connection, &opened)?;
     let old = &plan.node_id;
     let lost_data =
-        |new| LostData::of((old, new), (&args.data, find), (&args.wallet, &opened), (connection, &gateway));
+        |new| LostData::of((&plan, new), (&args.data, find), (&args.wallet, &opened), (connection, &gateway));
     match question {
         Some(question) => {
             // Without quorum, the settings cannot be read before the removal.
@@ -127,8 +127,19 @@ pub fn run(
         args.consent.ask(&lost.consequences().join("; ")).map_err(resumes)?;
     }
     lost.consequences().iter().for_each(|line| step.progress(line));
-    take_over(args, (&plan, &lost), (&new, is_resumed), &opened, &gateway, &step).map_err(resumes)?;
+    let mut saved = plan.clone();
+    saved.first_home_of =
+        lost.services.iter().filter(|(_, home)| home.is_some()).map(|(name, _)| name.clone()).collect();
+    saved.save(&environment)?;
+    let settle =
+        |lost, is_resumed| take_over(args, (&plan, lost), (&new, is_resumed), &opened, &gateway, &step);
+    settle(&lost, is_resumed).map_err(resumes)?;
     lost.bring_to(&new, (&args.wallet, &opened), &gateway, &step).map_err(resumes)?;
+    // The rollout of the settings is followed only now that the services have their data.
+    let nothing = LostData::default();
+    if !lost.services.is_empty() {
+        settle(&nothing, true).map_err(resumes)?;
+    }
     let json = json!({
         "status": "replaced", "node_id": new, "replaced": old, "name": plan.name, "labels": plan.labels,
         "worker": plan.worker,

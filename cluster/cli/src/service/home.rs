@@ -107,7 +107,10 @@ pub fn move_to(args: &MoveArgs, gateway: &Gateway, output: &Output) -> Result<()
             "{name} stops briefly, and then runs only on {target}, with its data from {source}"
         ))?;
         let request = MoveRequest::new(name.into(), source, target.clone());
-        change.copy_while_running(&request)?;
+        // An earlier run may have stopped the service already.
+        if change.current_record(&request.from)?.moving_to.as_ref() != Some(&target) {
+            change.copy_while_running(&request)?;
+        }
         change.state = statement::state_with_secrets(gateway)?;
         stop = Some(change.switch(&request)?);
     }
@@ -149,7 +152,7 @@ impl<'a> Change<'a> {
         let data = homes::survey(gateway, &state).remove(name).filter(|_| node.profiles.contains_key(name));
         let data = data.ok_or_else(|| {
             Failure::new(Exit::NotFound, format!("{doing}: it has no such service with data of its own"))
-                .next("see `orama service status`; place other services with `orama service enable`")
+                .next("see `orama service status`; place other services with `orama service enable SERVICE`")
         })?;
         let (policies, wallet) = (homes::policies(gateway, &state, output), (wallet, OnceCell::new()));
         Ok(Self { gateway, output, wallet, name, target, state, policies, data })
@@ -181,7 +184,7 @@ impl<'a> Change<'a> {
                 (Exit::Failed, format!("its home, {home}, is gone"), restore)
             }
             Some(home) if !self.state.nodes.contains_key(&home) => {
-                let next = "bring it back and try again; if it is dead, use `orama node replace`";
+                let next = "bring it back and try again; if it is dead, use `orama node replace NODE --node-ip ADDRESS`";
                 (Exit::Unreachable, format!("its home, {home}, is locked or unreachable"), next.into())
             }
             Some(home) => return Ok(home),
@@ -305,7 +308,9 @@ impl<'a> Change<'a> {
         let mut moved = homes::record(self.gateway, target, sequence + 1)?;
         moved.moved_from = Some(source.clone());
         // A worker fetches the service's secrets once it is assigned, so the first revision assigns it already.
-        let freeze = config::draft(&self.state, &self.placed(&[source, target])?.with_home(name, &frozen))?;
+        let is_worker = homes::is_worker(&self.state, target);
+        let nodes = Vec::from_iter([source.as_str()].into_iter().chain(is_worker.then_some(target.as_str())));
+        let freeze = config::draft(&self.state, &self.placed(&nodes)?.with_home(name, &frozen))?;
         let commit = self.placed(&[target])?.with_home(name, &moved);
         let commit = commit.draft(&self.state.cluster, moved.generation, &statement::random()?);
         let (freeze, commit) = (self.sign(&self.state, freeze)?, commit.map_err(statement::unwritable)?);

@@ -19,7 +19,9 @@ use cluster::{Cluster, KEY};
 use store::Fault;
 
 /// Written by the loops at their own pace, or about the gateway and not the cluster.
-const BACKGROUND: [&str; 6] = [
+const BACKGROUND: [&str; 7] = [
+    // A download succeeds even if the registry cannot note its time.
+    "backup_times",
     "last_seen",
     "too few nodes answer",
     "update_heard",

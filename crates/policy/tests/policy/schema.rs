@@ -130,7 +130,7 @@ fn bounds_are_those_of_the_parser() {
         let reference = value["$ref"].as_str().or_else(|| value["allOf"][0]["$ref"].as_str());
         let Some(reference) = reference else { continue };
         let definition = schema.pointer(reference.trim_start_matches('#')).expect("definition");
-        for (field, value) in definition["properties"].as_object().expect("fields") {
+        for (field, value) in definition["properties"].as_object().into_iter().flatten() {
             let (Some(low), Some(high)) = (value["minimum"].as_i64(), value["maximum"].as_i64()) else {
                 continue;
             };

@@ -57,9 +57,17 @@ impl Archive {
         self.check_imported(sha256)?;
         let top = open_folder(&self.0)?;
         // With the record still there, a repeated switch would bring the old data back.
-        fs::remove_file(self.0.join(IMPORTED)).and_then(|()| top.sync_all())?;
+        self.withdraw_import()?;
         renameat2(AT_FDCWD, &self.imported_folder(data), AT_FDCWD, data, RenameFlags::RENAME_EXCHANGE)?;
         Ok(syncfs(&top)?)
+    }
+
+    /// Durably removes the record of a complete import, before its folder changes.
+    pub(super) fn withdraw_import(&self) -> Result<()> {
+        match fs::remove_file(self.0.join(IMPORTED)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| open_folder(&self.0)?.sync_all()),
+        }
     }
 
     fn imported_folder(&self, data: &Path) -> PathBuf {
@@ -141,6 +149,11 @@ mod tests {
         assert!(archive.switch_to_import(&data, "other").is_err() && rows(&data) == "old");
         archive.switch_to_import(&data, "hash").unwrap();
         assert!(archive.switch_to_import(&data, "hash").is_err() && rows(&data) == "new");
+
+        let (_folder, archive, data) = staged();
+        load(&archive, &data, Ok(())).unwrap();
+        archive.discard_while(&|| Err(Error::other("the node is rebooting"))).unwrap_err();
+        assert!(archive.switch_to_import(&data, "hash").is_err(), "a partly deleted import was switched to");
     }
 
     #[test]

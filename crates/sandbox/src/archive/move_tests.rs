@@ -52,8 +52,12 @@ impl Nodes {
         self.pass(Some(7));
         assert_eq!(self.target.generation().unwrap(), Some(7));
         (0..2).for_each(|_| self.target.adopt(&self.new, self.owner(), "aside-7").unwrap());
+        // A power cut may keep the rest from being discarded. A later pass must leave the service's files alone.
+        let expected = without_space(&self.data);
+        fs::write(self.data.join("kept"), "later").unwrap_or_default();
+        self.pass(None);
         self.target.discard(ALWAYS).unwrap();
-        assert_eq!(without_space(&self.new), without_space(&self.data));
+        assert_eq!(without_space(&self.new), expected);
     }
 }
 

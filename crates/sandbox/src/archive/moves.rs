@@ -18,6 +18,8 @@ use super::{Archive, GoOn, TAR, for_each_name, guarded, invalid, open_folder, re
 use crate::DataCopies;
 
 const POOL: &str = "pool";
+/// The pool once its files are in use.
+const SPENT: &str = "spent";
 const TREE: &str = "tree";
 /// The file with the generation of a complete `TREE`.
 const READY: &str = "ready";
@@ -120,6 +122,10 @@ impl Move {
     /// power cut. No process of the service may be running.
     pub fn adopt(&self, data: &Path, owner: (u32, u32), aside: &str) -> Result<()> {
         self.generation()?.ok_or_else(|| Error::other("the data has not arrived"))?;
+        // No later pass may write into files that are now the service's.
+        if self.0.join(POOL).exists() {
+            fs::rename(self.0.join(POOL), self.0.join(SPENT)).and_then(|()| self.make("")?.sync_all())?;
+        }
         if self.0.join(TREE).exists() {
             Archive::make_target(data, owner)?;
             if fs::read_dir(data)?.next().is_some() {
@@ -147,6 +153,7 @@ impl Move {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => top.sync_all()?,
         }
+        remove_while(&self.0.join(SPENT), go_on)?;
         if self.index().0.exists() {
             // The rename withdraws it at once, however its deletion ends.
             remove_while(&self.0.join("draft"), go_on)?;

@@ -50,9 +50,18 @@ impl View {
         let (address, name, others) = (&variables.wg_ip, &spec.hostname, others.unwrap_or_default());
         let mut hosts =
             format!("127.0.0.1 localhost\n{address} {name}\n{address} node.orama.internal\n{others}");
-        // A service whose password it has is taken to run on this machine too.
-        let used = BTreeSet::from_iter(spec.files.iter().filter_map(|file| file.secret_of.as_ref()));
-        hosts.extend(used.iter().map(|service| format!("\n{address} {service}.orama.internal\n")));
+        // A service that its arguments or environment name is taken to run on this machine too.
+        let values = spec.expand_env(variables).into_iter().map(|(_, value)| value);
+        let text = Vec::from_iter(values.chain(spec.expand_args(variables))).join(" ");
+        let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c));
+        let used = BTreeSet::from_iter(words.filter(|word| word.ends_with(".orama.internal")));
+        hosts.extend(used.iter().map(|name| {
+            format!(
+                "
+{address} {name}
+"
+            )
+        }));
         self.written.insert("/etc/hosts", hosts);
         self.write_accounts(spec);
         self.show_once(Path::new(CA_BUNDLE), Rights::Read)?;

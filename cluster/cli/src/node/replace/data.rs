@@ -11,6 +11,7 @@ use orama_config::settings::{Document, Settings};
 use orama_protocol::service_data::OwnData;
 use orama_protocol::statement::{Body as _, ClusterStatements};
 
+use super::plan::Plan;
 use crate::config::homes;
 use crate::config::services::release_policies;
 use crate::connection::Connection;
@@ -58,8 +59,9 @@ pub type FindBackups = fn(
     &Wallet,
 ) -> Result<Box<dyn LastBackups>, Failure>;
 
+#[derive(Default)]
 pub struct LostData {
-    services: LostServices,
+    pub services: LostServices,
     /// Without them, the services start empty.
     backups: Option<Box<dyn LastBackups>>,
     /// Whether all nodes read the record of a home.
@@ -69,12 +71,12 @@ pub struct LostData {
 impl LostData {
     /// Fails if the node had data that is neither in a backup nor given up. `new` is known once it is enrolled.
     pub fn of(
-        (old, new): (&str, Option<&str>),
+        (plan, new): (&Plan, Option<&str>),
         (args, find): (&DataArgs, FindBackups),
         (wallet, opened): (&WalletArgs, &OnceCell<Wallet>),
         (connection, gateway): (&Connection, &Gateway),
     ) -> Result<Self, Failure> {
-        let state = statement::state(gateway)?;
+        let (old, state) = (plan.node_id.as_str(), statement::state(gateway)?);
         let (settings, older) = (config::document(&state)?.lenient().0, config::older_node(gateway, &state));
         let mut services = match older {
             Some(_) => possibly_lost(old, &settings, &state, gateway),
@@ -82,9 +84,10 @@ impl LostData {
         };
         // An earlier run may have made the new node their home.
         let on_new = new.map(|new| homes::status(gateway, new)).transpose()?.and_then(|it| it.own_data);
-        services.extend(
-            on_new.into_iter().flatten().filter(|(_, it)| it.awaits_data).map(|(name, _)| (name, None)),
-        );
+        for (name, _) in on_new.into_iter().flatten().filter(|(_, data)| data.awaits_data) {
+            let home = address_of(old).filter(|_| plan.first_home_of.contains(&name));
+            services.insert(name, home);
+        }
         let has_records = older.is_none();
         if services.is_empty() || args.start_empty {
             return Ok(Self { services, backups: None, has_records });

@@ -14,7 +14,7 @@ use crate::{fleet, local};
 
 const FOLDER: &str = "replacements";
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Plan {
     pub node_id: String,
     pub public_ip: String,
@@ -23,6 +23,9 @@ pub struct Plan {
     pub worker: bool,
     /// The members that cannot be the replacement.
     others: Vec<String>,
+    /// The services whose first and only home it was. The settings no longer tell that once they name the new node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub first_home_of: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -69,6 +72,7 @@ impl Plan {
             labels: old.labels.clone(),
             worker: old.worker,
             others: fleet::nodes(report).map(|node| node.node_id.clone()).filter(is_other).collect(),
+            first_home_of: Vec::new(),
         })
     }
 

@@ -32,7 +32,7 @@ pub fn note_saved(registry: &Registry, files: &Files) -> Result<(), SqlError> {
     if saved(registry)?.as_ref() == Some(files) { Ok(()) } else { registry.set_record(RECORD, files) }
 }
 
-/// The text of the alarm. A cluster without any backup has none. If it has a backup key but no record, as after
+/// The text of the alarm. A cluster without a backup key or any backup has none. If it has a backup key but no record, as after
 /// release 0.5, its backups are assumed to have today's files.
 pub fn outdated(registry: &Registry, config: &Config, has_key: bool) -> Result<Option<String>, SqlError> {
     let Some(saved) = saved(registry)? else {
@@ -61,7 +61,10 @@ pub fn outdated(registry: &Registry, config: &Config, has_key: bool) -> Result<O
         (true, None) => "`orama backup create --output FILE`",
         (false, _) => "`orama cluster backup`",
     };
-    Ok(Some(format!("no backup has the new recovery files of {}; run {command}", names.join(", "))))
+    // A wallet that has joined the owner does not open a backup under the former key.
+    let is_outdated = super::target::Key::read(registry, config).is_ok_and(|key| key.is_outdated());
+    let first = if is_outdated { "`orama backup init`, then " } else { "" };
+    Ok(Some(format!("no backup has the new recovery files of {}; run {first}{command}", names.join(", "))))
 }
 
 #[cfg(test)]

@@ -58,6 +58,8 @@ pub struct History {
     /// The latest of those times, until a backup begins.
     changed_at: Option<i64>,
     restored_at: Option<i64>,
+    /// Whether a release that knows reused parts has been finalized. Release 0.5 drops this field.
+    pub was_finalized: bool,
     /// The plan's, and since when they apply.
     intervals: (BTreeMap<String, i64>, i64),
 }

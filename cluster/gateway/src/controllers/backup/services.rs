@@ -16,7 +16,7 @@ use orama_protocol::agent::Status;
 use orama_protocol::backup::{Declared, FILES_FORMAT, REGISTRY_PART, split_part};
 use orama_protocol::trials::StatusWithTrials;
 
-pub use self::homes::Home;
+pub(crate) use self::homes::Home;
 use crate::clients::agents::Agents;
 use crate::clients::backup::Endpoint;
 use crate::clients::backup::files::Folder;
@@ -66,7 +66,7 @@ pub struct Services {
     /// Services that only unreachable nodes run, so that nothing is known of their backup.
     pub out_of_reach: BTreeSet<String>,
     /// By service, whether or not a reachable node runs it.
-    pub homes: BTreeMap<String, Home>,
+    pub(crate) homes: BTreeMap<String, Home>,
     /// Each node has databases of its own, as in clusters from before replicated state.
     pub separate: bool,
 }

@@ -34,6 +34,9 @@ const LIST_PATIENCE: Duration = Duration::from_secs(30);
 /// The history has two writers, and each writes a few times for one backup.
 const UPDATE_TRIES: usize = 5;
 
+/// The record of when the last restore began to switch. It holds for every bucket.
+const RESTORED_AT: &str = "data_restored_at";
+
 fn missing(what: &str) -> Error {
     Error::new(ErrorKind::ResourceBusy, what)
 }
@@ -92,8 +95,7 @@ pub fn update(
 
 /// Call this before a restore changes any data.
 pub fn note_restore(registry: &Registry) -> std::result::Result<(), SqlError> {
-    let Some(settings) = default_if_damaged(registry.settings())?.backup else { return Ok(()) };
-    update(registry, &settings, |history| history.note_restore(now())).map(drop)
+    registry.set_record(RESTORED_AT, &now())
 }
 
 pub fn history(registry: &Registry, settings: &Settings) -> std::result::Result<History, SqlError> {
@@ -203,7 +205,11 @@ pub fn back_up(
     let settings = settings(registry)?;
     let plan = plan(registry, &settings, Key::read(registry, config).ok().as_ref()).map_err(Error::other)?;
     let note = |change: &dyn Fn(&mut History)| update(registry, &settings, change).map_err(Error::other);
+    let restored_at = default_if_damaged(registry.record(RESTORED_AT)).map_err(Error::other)?;
+    let is_final = registry.finalization().map_err(Error::other)?.is_none_or(|release| release.finalized);
     let history = note(&|history| {
+        restored_at.into_iter().for_each(|at| history.note_restore(at));
+        history.was_finalized |= is_final;
         history.notice(&plan, now());
         history.begin(now());
     })?;
@@ -213,7 +219,9 @@ pub fn back_up(
         waiting.check()
     };
     let bucket = bucket(&settings).map(|bucket| bucket.on_wait(on_wait));
-    let reuse = matches!(cause, Cause::Schedule).then_some((&history, &plan));
+    // Release 0.5 cannot restore a reused part, so only an owner who sets intervals gets any before the finalization.
+    let may_reuse = history.was_finalized || !plan.intervals.is_empty();
+    let reuse = (may_reuse && matches!(cause, Cause::Schedule)).then_some((&history, &plan));
     let made = bucket.and_then(|bucket| Ok((write(&bucket, reuse)?, bucket)));
     note(&|history| {
         history.end(made.as_ref().map(|((summary, times, _), _)| (summary, times)).map_err(Error::to_string));

@@ -53,7 +53,10 @@ impl Membership {
     async fn own_data_of(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
         let mut answers = survey.nodes.iter().zip(&survey.statuses);
         let own = answers.find(|(other, _)| other.node_id == node.node_id).and_then(|(_, own)| own.as_ref());
-        if let Some(own) = own.filter(|own| !own.status.is_locked()) {
+        // A node says nothing of its data while its volume is closed, and one of an earlier release never does.
+        let knows =
+            |own: &&StatusWithTrials| own.own_data.is_some() || own.status.phase == NodePhase::Running;
+        if let Some(own) = own.filter(|own| !own.status.is_locked()).filter(knows) {
             let (fork, data) = (own_data::fork(&own.status), own_data::lost_with(&node.node_id, own));
             self.note_fork(node, &own.status).await?;
             self.note_loss(node, Kind::OwnData, data.clone()).await?;

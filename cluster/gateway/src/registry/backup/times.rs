@@ -19,7 +19,11 @@ impl Registry {
     /// Only the leader's one backup job calls this, so there is no second writer.
     pub(crate) fn add_backup_times(&self, saved: BTreeMap<String, i64>) -> Result<(), SqlError> {
         let mut times = self.backup_times()?;
-        times.extend(saved);
+        // A reused part may be older than one that was downloaded since.
+        times.retain(|_, at| *at <= crate::clock::now());
+        for (part, at) in saved {
+            times.entry(part).and_modify(|known| *known = at.max(*known)).or_insert(at);
+        }
         let mut times = Vec::from_iter(times);
         times.sort_by_key(|(_, at)| Reverse(*at));
         self.set_record(RECORD, &BTreeMap::from_iter(times.into_iter().take(PARTS_MAX)))

@@ -14,7 +14,7 @@ use crate::registry::may_run;
 
 /// The node with the copy of a service's data that counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Home {
+pub(crate) struct Home {
     /// `None` if that machine has left the cluster.
     pub address: Option<Ipv4Addr>,
     /// No other node runs the service.
