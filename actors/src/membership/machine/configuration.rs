@@ -94,7 +94,10 @@ impl Step<'_> {
         if !is_member && view.seat.is_joining {
             return self.bootstrap_if_orphaned();
         }
-        self.state.configuration.review = Review::OnChange;
+        // A service that has not started yet may join as a replica, and no change of the members need follow that.
+        if !view.lists_voters {
+            self.state.configuration.review = Review::OnChange;
+        }
         Ok(())
     }
 
