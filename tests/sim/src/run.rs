@@ -100,11 +100,10 @@ async fn monitor(operator: Operator, operations: Operations, checks: Checks) {
             // The operator follows an alarm about the store once two reports in a row have it, with no fault between.
             let steps = operations.steps_for_store(&report);
             let is_calm = !operator.world.ledger.has_fault_since(asked - REPORT_EVERY);
-            if let Some(words) = steps.intersection(&earlier).next().filter(|_| is_calm).cloned()
-                && following.is_finished()
-            {
-                let (operations, mut dice) = (operations.clone(), Dice::new(sim.random(u64::MAX)));
-                following = sim.spawn(async move { operations.take_step_for_store(&words, &mut dice).await });
+            let due = Vec::from_iter(steps.intersection(&earlier).cloned());
+            if is_calm && !due.is_empty() && following.is_finished() {
+                let dice = Dice::new(sim.random(u64::MAX));
+                following = sim.spawn(operations.clone().take_steps_for_store(due, dice));
             }
             earlier = steps;
             // A key cannot return to a new owner's wallet before this step, which the alarm names.

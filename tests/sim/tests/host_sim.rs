@@ -133,7 +133,7 @@ fn a_dead_node_is_reported_until_it_is_removed() {
 
 #[test]
 fn the_store_keeps_its_writes_through_a_move_and_the_leave_of_its_home() {
-    let summary = play_on(3, &["10:service-move:1,70:leave:1"]);
+    let summary = play_on(3, &["10:leave:3,40:service-move:1"]);
     assert_reached(
         &summary,
         &["service move", "moves the store off a node that refuses", "deletes a copy that was set aside"],
@@ -142,9 +142,15 @@ fn the_store_keeps_its_writes_through_a_move_and_the_leave_of_its_home() {
 
 #[test]
 fn a_restored_home_stays_closed_until_the_owner_accepts_the_loss() {
-    let summary = play_on(3, &["10:recent-snapshot:1"]);
+    let summary = play_on(3, &["10:recent-snapshot:3"]);
     assert_reached(&summary, &["operator accepts a restored home"]);
     assert_alarm_clears(&summary, "home-store");
+}
+
+/// It counts the worker as a voter when its registry starts, which is after its only peer list.
+#[test]
+fn a_node_that_joins_after_a_demotion_becomes_a_voter() {
+    assert_reached(&play_on(5, &["5:demote:1,60:enroll:2"]), &["replica promoted to voter"]);
 }
 
 #[test]

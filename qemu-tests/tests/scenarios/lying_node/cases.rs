@@ -77,6 +77,11 @@ impl Forgeries {
             ("POST", "/grant" | "/credentials" | "/v1/agent/grant") | ("GET", "/v1/agent/grant") => {
                 (vec![grant.clone()], vec![grant])
             }
+            ("POST", "/stamp") => {
+                let stamp = json!({ "counter": MAX, "boot": "", "revision": MAX, "services": ["store"], "mac": "00" });
+                let forged = json!({ "key": self.cluster, "stamp": stamp });
+                (vec![forged], vec![json!({ "stamp": stamp, "revision": MAX })])
+            }
             ("POST", "/grant/{node_id}") => request(json!({})),
 
             ("GET", "/v1/agent/status") => reply(inflated(self.status.clone())),
@@ -120,7 +125,7 @@ impl Forgeries {
             ("POST", "/v1/agent/rotation") => request(json!({ "epoch": MAX })),
             ("POST", "/v1/agent/recovery/renewed") => request(json!({ "signature": signature })),
             ("POST", "/v1/agent/recovery/copy") => request(json!({ "sealed_key": "00", "file": "00" })),
-            ("POST", "/v1/agent/files") => request(json!({ "service": "registry" })),
+            ("POST", "/v1/agent/files" | "/v1/agent/move") => request(json!({ "service": "registry" })),
             ("POST", "/v1/agent/audit") => request(json!({ "sequence": MAX, "hash": "00" })),
             ("POST", "/v1/agent/key-check" | "/v1/agent/share-check" | "/v1/agent/replicas/compare") => {
                 request(json!({}))

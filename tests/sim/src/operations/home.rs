@@ -20,6 +20,7 @@ const DELETES_COPY: &str = "operator deletes a copy that was set aside";
 pub(super) const PATHS: [&str; 2] = [MOVES_FIRST, DELETES_COPY];
 
 const ALARMS: [&str; 4] = ["home-", "copies-", "left-", "aside-"];
+const DELETE: &str = "--delete";
 /// About as many writes as a move makes on either node.
 const WRITES_MAX: usize = 60;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -126,18 +127,26 @@ impl Operations {
     pub fn steps_for_store(&self, report: &FleetReport) -> BTreeSet<String> {
         let alarms =
             report.nodes.iter().flat_map(|node| node.alarms.iter().map(move |it| (&node.node_id, it)));
-        let step = |(id, alarm): (&String, &NamedAlarm)| match alarm.name.starts_with("aside-") {
-            true => {
-                let copy = alarm.text.rsplit(' ').next()?;
-                Some(format!("service set-aside {STORE} --node {id} --delete {copy} --yes"))
+        let steps = |(id, alarm): (&String, &NamedAlarm)| match alarm.text.rsplit_once(": ") {
+            Some((_, copies)) if alarm.name.starts_with("aside-") => {
+                let delete = |copy| format!("service set-aside {STORE} --node {id} --delete {copy} --yes");
+                copies.split(", ").map(delete).collect()
             }
-            false => advice::commands(&alarm.text).next(),
+            _ => Vec::from_iter(advice::commands(&alarm.text).next()),
         };
-        alarms.filter(|(_, alarm)| is_about_store(&alarm.name)).filter_map(step).collect()
+        alarms.filter(|(_, alarm)| is_about_store(&alarm.name)).flat_map(steps).collect()
+    }
+
+    /// Deleting copies does not change what the other alarms advise, but any other step may.
+    pub async fn take_steps_for_store(self, steps: Vec<String>, mut dice: Dice) {
+        let (deletions, others): (Vec<_>, Vec<_>) = steps.iter().partition(|words| words.contains(DELETE));
+        for words in others.into_iter().take(1).chain(deletions) {
+            self.take_step_for_store(words, &mut dice).await;
+        }
     }
 
     /// Runs an alarm's command once. If it fails, the alarm stays, and a later report names the command again.
-    pub async fn take_step_for_store(&self, words: &str, dice: &mut Dice) {
+    async fn take_step_for_store(&self, words: &str, dice: &mut Dice) {
         let _claim = match self.claim_now(Subject::Home) {
             // The move that is under way ends its own alarm.
             None if words.starts_with("service move") => return,
@@ -151,7 +160,7 @@ impl Operations {
             }
             None => self.operator.attempt(&command, dice).await,
         };
-        if ended.is_ok() && words.contains("--delete") {
+        if ended.is_ok() && words.contains(DELETE) {
             self.world.trace().coverage().reach(Kind::Recovery, DELETES_COPY);
         } else if !ended.is_ok() && was_quiet {
             self.operator.fail("an alarm's next step fails", format!("orama {words}: {}", ended.error));
