@@ -76,6 +76,13 @@ pub fn awaits_data(facts: &Facts, service: &str) -> bool {
     facts.own_home(service).is_some_and(|home| generation < home.generation)
 }
 
+/// Returns whether the service has just moved away, and this node has yet to set its copy aside.
+pub(crate) fn is_setting_aside(facts: &Facts, service: &str) -> bool {
+    let generation = facts.copies().stored.services.get(service).map_or(0, |folder| folder.generation);
+    let own_id = facts.variables().map(|own| own.node_id);
+    facts.home(service).is_some_and(|home| home.moved_from == own_id && generation < home.generation)
+}
+
 /// Fails while a staged copy is complete, and the settings that decide about it have not been carried out.
 pub fn check_target(facts: &Facts, service: &str, staged: &Move) -> io::Result<()> {
     let revision = facts.placement_revision();
@@ -317,9 +324,10 @@ fn report(
 }
 
 async fn measure(facts: &Facts) {
-    let mut node = facts.watch();
+    let (mut node, mut profiles) = (facts.watch(), facts.watch_profiles());
+    let generations = || Vec::from_iter(facts.copies().stored.services.values().map(|it| it.generation));
     while node.wait_for(|node| node.volume_ready && node.phase.may_run_services()).await.is_ok() {
-        let (began, mut pause) = (orama_runtime::now(), MEASURE_EVERY);
+        let (began, mut pause, measured) = (orama_runtime::now(), MEASURE_EVERY, generations());
         for policy in unshared(facts) {
             let (data, known) = (folder_of(&policy), facts.clone());
             let bytes = blocking(move || Archive::space_used(&data, &|| known.check_running())).await.ok();
@@ -331,7 +339,10 @@ async fn measure(facts: &Facts) {
             sizes.remove(&policy.name);
             sizes.extend(bytes.map(|bytes| (policy.name.clone(), bytes)));
         }
-        tokio::time::sleep(pause.max(MEASURE_ONE_IN * orama_runtime::elapsed(began))).await;
+        // A move or a restore has brought other data once a folder's generation changes.
+        let arrival = async { while generations() == measured && profiles.changed().await.is_ok() {} };
+        let _ =
+            tokio::time::timeout(pause.max(MEASURE_ONE_IN * orama_runtime::elapsed(began)), arrival).await;
     }
 }
 

@@ -109,7 +109,7 @@ async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
 
 /// Waits while a witness has later settings. While this node was off, the owner may have chosen another copy.
 async fn wait_for_settings(facts: &Facts, bound: &[String]) {
-    let _or_shutdown = facts.watch().wait_for(|node| node.listed).await.map(drop);
+    let _or_shutdown = facts.watch().wait_for(|node| view::knows_members(facts, node)).await.map(drop);
     let began = orama_runtime::now();
     while let Some(view) = View::of(facts, bound)
         && orama_runtime::elapsed(began) < SETTINGS_LIMIT

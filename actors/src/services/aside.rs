@@ -18,6 +18,7 @@ const FAILURE_ALARM_LASTS: Duration = Duration::from_secs(600);
 
 pub async fn follow_data_commands(facts: Facts, services: Link<ServicesActor>) {
     let (mut node, mut statements, mut performed) = (facts.watch(), facts.statements().changes(), None);
+    let mut profiles = facts.watch_profiles();
     while node.wait_for(|node| node.volume_ready && node.phase.may_run_services()).await.is_ok() {
         let pending = facts.statements().latest::<DataCommand>().filter(|statement| !statement.done);
         // `performed` keeps a command from running twice. A full volume cannot record that it is done, and
@@ -36,7 +37,12 @@ pub async fn follow_data_commands(facts: Facts, services: Link<ServicesActor>) {
         {
             tracing::error!("{}", describe(&error));
         }
-        let _ = tokio::time::timeout(LIST_EVERY, statements.changed()).await;
+        tokio::select! {
+            () = tokio::time::sleep(LIST_EVERY) => {}
+            _ = statements.changed() => {}
+            // A move publishes its generation after it has set a copy aside.
+            _ = profiles.changed() => {}
+        }
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn text(service: &str, record: &ServingNodes, view: &View, is_overdue
     let matters = has_own_data || (spread.has_ports && spread.follows.iter().all(is_open));
     let next = match (has_own_data, view.nodes.contains(holder)) {
         (_, true) => return_home(service, holder),
-        (true, false) => format!("{look}; {}", start_over(service, first)),
+        (true, false) => format!("{look}; {}", start_over(service, first, view)),
         (false, false) => format!("to continue on {}, run {}", first.node_id, steps(service, first, view)),
     };
     (matters && first.node_id == view.own_id).then(|| {
@@ -56,7 +56,7 @@ fn without_a_node(service: &str, record: &ServingNodes, view: &View) -> Option<S
     let first = view.nodes.first().filter(|first| is_wanted && first.node_id == view.own_id)?;
     let (state, next) = match (spread.has_own_data, view.nodes.contains(holder)) {
         (true, true) => ("is not set to run it", return_home(service, holder)),
-        (true, false) => ("is gone", start_over(service, first)),
+        (true, false) => ("is gone", start_over(service, first, view)),
         (false, true) => return None,
         (false, false) => {
             ("is gone", format!("to continue on {}, run {}", first.node_id, steps(service, first, view)))
@@ -69,9 +69,15 @@ fn return_home(service: &str, home: &Holder) -> String {
     format!("run `orama service enable {service} --node {}`", home.node_id)
 }
 
-fn start_over(service: &str, Holder { node_id, .. }: &Holder) -> String {
+fn start_over(service: &str, Holder { node_id, .. }: &Holder, view: &View) -> String {
+    let former = view.services[service].former_copy.as_ref().map_or(String::new(), |(former, copy)| {
+        format!(
+            "unless you have deleted it, {former} has the data as it was at the last move: if no backup is newer, \
+             restore its copy {copy} and accept that node; otherwise, "
+        )
+    });
     format!(
-        "to continue on {node_id}, restore a backup onto it if you have one, then run \
+        "{former}to continue on {node_id}, restore a backup onto it if you have one, then run \
          `orama service accept {service} --node {node_id}`"
     )
 }

@@ -45,7 +45,9 @@ fn may_have_files(folder: &Path) -> bool {
 pub(super) fn report_left_behind(facts: &Facts) {
     let Some((own, services)) = facts.variables().zip(own_data(facts)) else { return };
     for (name, data) in services {
-        let text = (data.has_copy && !facts.runs_here(&name)).then(|| {
+        let is_left =
+            data.has_copy && !facts.runs_here(&name) && !crate::homes::is_setting_aside(facts, &name);
+        let text = is_left.then(|| {
             let node_id = &own.node_id;
             let give_up = format!("`orama service set-aside {name} --node {node_id}`");
             let next = match data.home.as_ref().is_none_or(|home| home == node_id) {

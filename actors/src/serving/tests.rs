@@ -116,11 +116,13 @@ impl Cluster {
     }
 
     /// Does what `orama service enable` or `disable` does with these words, or what `move` and `accept` do to the home.
+    /// A fifth word names the node from which the data was moved.
     async fn run(&mut self, command: &str) {
         let words = Vec::from_iter(command.split(' '));
-        if let ["move" | "accept", service, _, node_id] = words[..] {
+        if let ["move" | "accept", service, _, node_id, ..] = words[..] {
             let key = self.nodes.iter().find(|(last, _)| id(**last) == node_id).unwrap().1.key.clone();
-            let home = Home::new(node_id.into(), key, self.revision + 1);
+            let mut home = Home::new(node_id.into(), key, self.revision + 1);
+            home.moved_from = words.get(4).map(|former| (*former).into());
             self.settings = self.settings.clone().with_home(service, &home);
         }
         let scope = words.get(3).map_or(Scope::Cluster, |node_id| Scope::Node((*node_id).into()));
@@ -422,6 +424,19 @@ async fn the_departure_of_the_only_node_raises_an_alarm_and_turning_the_service_
     assert!(cluster.alarms()[0].contains("db runs on no node"));
     cluster.follow_alarm().await;
     assert_eq!(cluster.reached("web"), [1]);
+}
+
+#[actix::test]
+async fn the_alarm_about_a_lost_home_names_the_copy_that_the_last_move_left() {
+    let mut cluster = Cluster::of(&[1, 2, 3]).await;
+    cluster.run("disable db").await;
+    cluster.run(&format!("move db --to {} {}", id(3), id(2))).await;
+    cluster.leave(3);
+    let copy = format!("restore its copy aside-moved-{}", cluster.revision);
+    let alarm = cluster.alarms().remove(0);
+    assert!(alarm.contains(&format!("{} has the data", id(2))) && alarm.contains(&copy), "{alarm}");
+    cluster.leave(2);
+    assert!(!cluster.alarms()[0].contains(&copy));
 }
 
 #[actix::test]

@@ -6,8 +6,8 @@ use std::net::Ipv4Addr;
 
 use orama_policy::State;
 
-use crate::facts::Facts;
 use crate::facts::placement::{Assignment, Holder};
+use crate::facts::{Facts, NodeFacts};
 
 /// How many control-plane nodes are asked. A cluster has as many voters.
 const WITNESSES: usize = orama_protocol::peers::VOTERS;
@@ -39,6 +39,8 @@ pub(super) struct Spread {
     pub chosen: Option<Holder>,
     pub assignment: Assignment,
     pub has_ports: bool,
+    /// The member from which the data was last moved, and the name of the copy that it set aside then.
+    pub former_copy: Option<(String, String)>,
 }
 
 /// Returns the services that have unshared data, or come after one that has.
@@ -59,11 +61,17 @@ fn data_of(facts: &Facts, service: &str) -> Vec<String> {
     data
 }
 
+/// A cluster's first node is alone until its first list, which comes only after its enrollment has waited for services.
+pub(super) fn knows_members(facts: &Facts, node: &NodeFacts) -> bool {
+    node.listed || (facts.enrolled_now() && node.identity.as_ref().is_some_and(|own| own.first == Some(true)))
+}
+
 impl View {
     /// Returns `None` until the node has loaded its settings and knows the members.
     pub fn of(facts: &Facts, bound: &[String]) -> Option<Self> {
         let node = facts.node();
-        let own_id = node.identity.filter(|_| node.volume_ready && node.listed)?.node_id;
+        let knows_members = knows_members(facts, &node);
+        let own_id = node.identity.filter(|_| node.volume_ready && knows_members)?.node_id;
         let nodes = facts.nodes_in_order();
         let holder = |(node_id, _): &(String, Ipv4Addr)| {
             let machines = facts.machines();
@@ -101,7 +109,12 @@ impl Spread {
         let chosen = if has_own_data { facts.home(service).and(facts.holder(service)) } else { chosen };
         let is_per_node = facts.policy(service).is_some_and(|policy| policy.state() == State::PerNode);
         let has_ports = facts.policy(service).is_some_and(|policy| !policy.client_ports().is_empty());
+        let former_copy = facts.home(service).and_then(|home| {
+            let former = nodes.iter().find(|it| Some(&it.node_id) == home.moved_from.as_ref())?;
+            Some((former.node_id.clone(), home.former_copy()))
+        });
         Self {
+            former_copy,
             has_own_data,
             is_per_node,
             follows,
