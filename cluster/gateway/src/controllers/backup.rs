@@ -217,19 +217,24 @@ pub fn take_in(registry: &Registry, folder: &Path) -> Result<(), SqlError> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_retry_before_an_update_keeps_the_backup_from_before_the_previous_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let (store, owner) = (folder.path().join("gateway.db"), orama_wallet::SecretKey::generate().unwrap());
+    /// Returns the backups of a gateway whose store is `gateway.db` in this folder.
+    pub(super) fn backups_in(folder: &std::path::Path) -> (Backups, Arc<Registry>, Arc<Config>) {
+        let (store, owner) = (folder.join("gateway.db"), orama_wallet::SecretKey::generate().unwrap());
         let config = format!(
             "[local]\nlisten = '127.0.0.1:1'\n[store]\npath = {store:?}\n[owner]\npublic_key = '{}'\n\
              [public]\nlisten = '127.0.0.1:1'\n",
             owner.public_key()
         );
-        let config = Config::parse("gateway.toml", &config).unwrap();
+        let config = Arc::new(Config::parse("gateway.toml", &config).unwrap());
         tls::load(&config).unwrap();
-        let registry = Arc::new(crate::registry::for_test(folder.path()));
-        let backups = Backups::new(registry, Arc::new(config), None, Wake::default());
+        let registry = Arc::new(crate::registry::for_test(folder));
+        (Backups::new(registry.clone(), config.clone(), None, Wake::default()), registry, config)
+    }
+
+    #[test]
+    fn a_retry_before_an_update_keeps_the_backup_from_before_the_previous_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let (store, (backups, ..)) = (folder.path().join("gateway.db"), backups_in(folder.path()));
         let before = |sha256: &str| {
             backups.before_update(&Release { version: "1".into(), sequence: 1, sha256: sha256.into() })
         };

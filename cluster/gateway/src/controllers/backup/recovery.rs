@@ -69,26 +69,15 @@ pub fn outdated(registry: &Registry, config: &Config, has_key: bool) -> Result<O
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use orama_protocol::keys::RecoveryCopy;
 
-    use super::super::{Backups, Wake, tls};
+    use super::super::tests::backups_in;
     use super::*;
 
     #[test]
     fn a_replaced_recovery_file_is_an_alarm_until_the_owner_has_a_newer_backup() {
         let folder = tempfile::tempdir().unwrap();
-        let (store, owner) = (folder.path().join("gateway.db"), orama_wallet::SecretKey::generate().unwrap());
-        let config = format!(
-            "[local]\nlisten = '127.0.0.1:1'\n[store]\npath = {store:?}\n[owner]\npublic_key = '{}'\n\
-             [public]\nlisten = '127.0.0.1:1'\n",
-            owner.public_key()
-        );
-        let config = Arc::new(Config::parse("gateway.toml", &config).unwrap());
-        tls::load(&config).unwrap();
-        let registry = Arc::new(crate::registry::for_test(folder.path()));
-        let backups = Backups::new(registry.clone(), config.clone(), None, Wake::default());
+        let (backups, registry, config) = backups_in(folder.path());
         let store_copy = |node: &str, operator_key: &str| {
             let mut copy = RecoveryCopy::default();
             (copy.public_key, copy.operator_key) = (node.into(), operator_key.into());
