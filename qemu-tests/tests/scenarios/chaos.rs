@@ -1,7 +1,7 @@
 //! A self-hosted cluster of processes under a seeded schedule of faults, while a client on every node writes to rqlite,
 //! and another to a service whose data has one copy. After each round the faults heal and the cluster is checked.
 //! The seed fixes the schedule, not the timing. `cargo xtask chaos` sets the variables below; without them the rounds
-//! of [`GATE`] run, a move and a restore.
+//! of [`GATE`] run, a move, a restore and the loss of the store's home.
 
 mod checks;
 pub mod clients;
@@ -37,6 +37,9 @@ fn a_cluster_keeps_its_writes_and_recovers_from_every_fault() {
         }
         let moves = Round::Move { step: 1, cuts_target: false, after_ms: 1500 };
         cluster.endure(GATE[1].0, [moves, Round::Restore(1)].into_iter());
+        // The rounds replace a dead home from a backup. This one has none.
+        cluster.replace(cluster.place_of_home(), true);
+        cluster.check();
         return cluster.summarize();
     };
     let nodes = number("NODES").map_or(NODES, |nodes| nodes as usize);

@@ -49,21 +49,25 @@ fn no_command_loses_the_only_copy_or_serves_an_empty_one() {
 
     let mut new = two_nodes(&artifacts, "only-copy-new", 3);
     assert_ne!(stable_secret(&mut new, 0), key);
-    for backup in backups {
+    let mut connected = None;
+    for (backup, revision) in backups.into_iter().zip([None, revised]) {
         let listed = new.with_wallet(&["backup", "list", "--file", &backup]).or_fail();
         let cluster = listed["backups"][0]["cluster_id"].as_str().expect("an id");
         new.with_wallet(&["backup", "restore", "--yes", "--file", &backup, "--from-cluster", cluster])
             .or_fail();
-        kit::healthy(&new, FIRST, &SERVICES);
-        let (_orama, documents) = connect(&new);
+        new.wait("the service, with the backup's profile", || {
+            let nginx = kit::healthy(&new, FIRST, &SERVICES).services.remove("nginx").expect("it is healthy");
+            let has_restarted =
+                nginx.last_restart.as_ref().is_some_and(|it| it.cause.contains("trying profile"));
+            let is_settled = nginx.revision == revision && has_restarted == revision.is_some();
+            if is_settled { Ok(()) } else { Err(format!("{nginx:?}")) }
+        });
+        // The command stays, since a new one is refused until the gateway's next probe after a restart.
+        let (_orama, documents) = connected.get_or_insert_with(|| connect(&new));
         assert!(new.wait("an answer", || documents.has(KEPT)), "{backup}");
     }
+    drop(connected);
     assert_eq!(stable_secret(&mut new, 0), key);
-    new.wait("the revised profile", || {
-        let revision =
-            new.status(FIRST).map_err(|error| error.to_string())?.services["nginx"].revision.clone();
-        if revision == revised { Ok(()) } else { Err(format!("{revision:?}")) }
-    });
 
     // The runbook's last steps keep the home and the secret, and a worker gets that secret too.
     let settings = kit::path(new.fleet.folder(), "settings.toml");

@@ -73,7 +73,7 @@ fn a_cluster_of_the_previous_release_is_upgraded_and_rolled_back_with_its_data()
     owned.with_wallet(&["node", "export-recovery"]).or_fail();
     check(&owned, &database, &nodes, &notes, VERSION);
     copies::assert_kept(&owned, &nodes, "before the update");
-    copies::assert_only_the_first_is_reached(&owned, &nodes);
+    copies::assert_named_and_first_is_reached(&owned, &nodes);
     copies::write(&owned, &nodes, "after the update");
 
     for (machine, node) in nodes.iter().enumerate() {

@@ -158,6 +158,18 @@ fn credentials_reach_a_worker_and_change_node_by_node(owned: &mut OwnedCluster) 
     }
 
     owned.with_wallet(&["cluster", "rotate", "--yes"]).or_fail();
+    // The command returns once every node has the new secret, and the services restart after that.
+    let restarts: [(&str, &[&str]); 2] =
+        [(NODE, &["ipfs-cluster", "postgres", "notes"]), ("node-10.0.0.2", &["ipfs-cluster", "notes"])];
+    for (node, names) in restarts {
+        owned.wait("the restarts for the new secret", || {
+            let services = kit::healthy(owned, node, names).services;
+            let is_new = |name: &str| {
+                services[name].last_restart.as_ref().is_some_and(|it| it.cause.contains("secrets changed"))
+            };
+            names.iter().find(|name| !is_new(name)).map_or(Ok(()), Err)
+        });
+    }
     answers_with(owned, SECOND_TOKEN, "kept");
 }
 

@@ -54,6 +54,10 @@ impl Cluster {
             let status = self.owned.wait("a status", || self.owned.status(&member.id));
             assert!(!status.services.contains_key(STORE), "{} runs the store too", member.id);
         }
+        self.owned.wait_report("the end of the store's alarms", |report| {
+            let mut alarms = report.nodes.iter().flat_map(|node| &node.alarms);
+            alarms.all(|alarm| !["home-store", "copies-store", "left-store"].contains(&&*alarm.name))
+        });
     }
 
     /// The source or the target loses power so long after the command has started. The command is then run again.

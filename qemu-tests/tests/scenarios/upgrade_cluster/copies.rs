@@ -45,7 +45,7 @@ pub fn assert_kept(owned: &OwnedCluster, nodes: &[String], word: &str) {
 }
 
 /// Today's release names the copies in an alarm, and sends all connections to the first.
-pub fn assert_only_the_first_is_reached(owned: &OwnedCluster, nodes: &[String]) {
+pub fn assert_named_and_first_is_reached(owned: &OwnedCluster, nodes: &[String]) {
     owned.wait_report("an alarm that names the copies", |report| {
         let mut alarms = report.nodes.iter().flat_map(|node| &node.alarms);
         alarms.any(|alarm| {

@@ -134,7 +134,8 @@ impl Operations {
             }
             _ => Vec::from_iter(advice::commands(&alarm.text).next()),
         };
-        alarms.filter(|(_, alarm)| is_about_store(&alarm.name)).flat_map(steps).collect()
+        let alarms = alarms.filter(|(_, alarm)| is_about_store(&alarm.name));
+        alarms.inspect(|(_, alarm)| self.operator.check_hold(&alarm.text)).flat_map(steps).collect()
     }
 
     /// Deleting copies does not change what the other alarms advise, but any other step may.

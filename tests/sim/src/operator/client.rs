@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{Operator, node_id};
 use crate::checks::Violation;
 use crate::coverage::Kind;
-use crate::ledger::{Harm, Request};
+use crate::ledger::Request;
 use crate::machine::{Event, Machine, VISIT_LIMIT, directory_file, serving_address};
 use crate::store::{FOLDER, Items, LOG, Receipt, STORE, TABLE, Writes};
 use crate::world::names;
@@ -31,6 +31,8 @@ pub(super) struct Client {
     home: Option<Machine>,
     /// The machines that have run it, or were to get it.
     homes: BTreeSet<usize>,
+    /// Each restored machine, the time of its restore, and the items that its disk had then.
+    restores: Vec<(usize, Duration, Items)>,
     /// By the visitor's machine: when its last write was sent, or why it failed.
     visits: BTreeMap<usize, Result<Duration, String>>,
 }
@@ -56,7 +58,16 @@ impl Operator {
     }
 
     pub(crate) fn note_restore(&self, machine: &Machine, snapshot_at: Duration) {
-        self.client.borrow_mut().writes.note_restore(machine.index(), snapshot_at, 2 * VISIT_LIMIT);
+        let client = &mut *self.client.borrow_mut();
+        client.writes.note_restore(machine.index(), snapshot_at, 2 * VISIT_LIMIT);
+        client.restores.push((machine.index(), self.world.sim().now(), items_on(machine)));
+    }
+
+    /// Fails the run if this alarm blames a snapshot although no disk was restored.
+    pub(crate) fn check_hold(&self, alarm: &str) {
+        if alarm.contains("restored from a snapshot") && self.client.borrow().restores.is_empty() {
+            self.fail("the store is held without cause", alarm.into());
+        }
     }
 
     /// Waits until each member's client has had a write acknowledged since the last fault and command. Returns whether
@@ -168,20 +179,22 @@ impl Operator {
         let (client, forced_out) = (&mut *self.client.borrow_mut(), self.forced_out());
         client.writes.abandon(forced_out.keys().copied());
         let missing = client.writes.missing_from(&items_on(home));
-        let Some((last, receipt)) = missing.last_key_value() else { return };
-        let explains = |machine: &usize, ended: Option<Duration>| {
-            let is_later = *machine == receipt.machine || ended.is_none_or(|ended| ended >= receipt.sent);
-            client.homes.contains(machine) && is_later
-        };
-        let mut restores = self.world.ledger.faults().into_iter().filter(|it| it.harm == Harm::Rewind);
-        let path = match restores
-            .any(|it| it.ended.is_none_or(|at| at >= receipt.sent) && explains(&it.machines[0], None))
-        {
-            true => Some(AFTER_RESTORE),
-            false => {
-                forced_out.iter().any(|(machine, ended)| explains(machine, *ended)).then_some(AFTER_REMOVAL)
+        let Some((last, _)) = missing.last_key_value() else { return };
+        let cause = |(item, receipt): (&u64, &Receipt)| {
+            let explains = |machine: &usize, ended: Option<Duration>| {
+                let is_later = *machine == receipt.machine || ended.is_none_or(|ended| ended >= receipt.sent);
+                client.homes.contains(machine) && is_later
+            };
+            let mut restores = client.restores.iter();
+            if restores
+                .any(|(machine, at, kept)| *at >= receipt.sent && !kept.has(*item) && explains(machine, None))
+            {
+                return Some(AFTER_RESTORE);
             }
+            forced_out.iter().any(|(machine, ended)| explains(machine, *ended)).then_some(AFTER_REMOVAL)
         };
+        // Each missing write needs a cause, and that of the last one is counted.
+        let path = missing.iter().map(cause).try_fold(AFTER_REMOVAL, |_, cause| cause);
         let mut keepers = self.world.in_use();
         keepers.retain(|it| !forced_out.contains_key(&it.index()) && items_on(it).has(*last));
         let (lost, name) = (Vec::from_iter(missing.keys().copied()), home.name());
@@ -190,7 +203,11 @@ impl Operator {
             _ if !keepers.is_empty() => {
                 self.fail_on(LOST, &name, format!("{advice}; {} has them", names(&keepers)))
             }
-            None => self.fail_on(LOST, &name, format!("{advice}; no home was forced out or restored")),
+            None => self.fail_on(
+                LOST,
+                &name,
+                format!("{advice}; no forced removal or restore has destroyed them all"),
+            ),
             Some(path) => self.world.trace().coverage().reach(Kind::Recovery, path),
         }
         self.world.trace().step(format_args!("  the owner gives up {}", span(&lost)));
