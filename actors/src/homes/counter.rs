@@ -21,7 +21,7 @@ use crate::supervise::lock;
 /// A snapshot that is younger than this when its node stops is not noticed.
 const RAISE_EVERY: Duration = Duration::from_secs(5);
 const ASK_AGAIN: Duration = Duration::from_millis(500);
-/// After this time one witness is enough, and the boot no longer waits for any.
+/// After this time one witness that has stayed on is enough, and the boot no longer waits for any.
 const MAJORITY_LIMIT: Duration = Duration::from_secs(10);
 /// The time that a node gets to fetch the settings that its peers have, which may name another home.
 const SETTINGS_LIMIT: Duration = Duration::from_secs(60);
@@ -82,7 +82,7 @@ async fn round(
         let is_behind = is_behind
             && orama_runtime::elapsed(*behind_since.get_or_insert_with(orama_runtime::now)) < SETTINGS_LIMIT;
         let lacks_home = !facts.enrolled_now() && unshared(facts).iter().any(|it| facts.lacks_home(&it.name));
-        let next = match judge((replies.len(), witnesses.len()), since_boot) {
+        let next = match judge(&replies, witnesses.len(), since_boot) {
             DiskCheck::Answered if is_behind => check,
             _ if lacks_home && since_boot < MAJORITY_LIMIT => check,
             next => next,
@@ -98,12 +98,12 @@ fn witnesses(facts: &Facts) -> Vec<Ipv4Addr> {
     nodes.filter(|address| Some(*address) != own).take(WITNESSES).collect()
 }
 
-pub(super) fn judge((answered, asked): (usize, usize), since_boot: Duration) -> DiskCheck {
-    match answered {
-        _ if asked == 0 || 2 * answered > asked => DiskCheck::Answered,
+pub(super) fn judge(replies: &[Reply], asked: usize, since_boot: Duration) -> DiskCheck {
+    match replies.iter().any(|reply| !reply.was_off) {
+        _ if asked == 0 || 2 * replies.len() > asked => DiskCheck::Answered,
         _ if since_boot < MAJORITY_LIMIT => DiskCheck::Pending,
-        0 => DiskCheck::Unanswered,
-        _ => DiskCheck::Answered,
+        false => DiskCheck::Unanswered,
+        true => DiskCheck::Answered,
     }
 }
 

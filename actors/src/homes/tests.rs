@@ -44,13 +44,21 @@ fn a_restore_is_noticed_late_although_the_counter_has_caught_up_and_only_once() 
 }
 
 #[test]
-fn a_boot_takes_a_majority_of_the_witnesses_or_in_the_end_one() {
+fn a_boot_takes_a_majority_of_the_witnesses_or_in_the_end_one_that_has_stayed_on() {
     use DiskCheck::{Answered, Pending, Unanswered};
-    let at = |seconds| [(0, 0), (2, 2), (1, 2), (0, 2)].map(|it| judge(it, Duration::from_secs(seconds)));
-    assert_eq!(
-        (at(1), at(11)),
-        ([Answered, Answered, Pending, Pending], [Answered, Answered, Answered, Unanswered])
-    );
+    for (were_off, asked, expected) in [
+        (&[][..], 0, [Answered, Answered]),
+        (&[true, true], 2, [Answered, Answered]),
+        (&[false], 2, [Pending, Answered]),
+        (&[true], 2, [Pending, Unanswered]),
+        (&[true, false], 5, [Pending, Answered]),
+        (&[], 2, [Pending, Unanswered]),
+    ] {
+        let reply = |was_off: &bool| witness::Reply { was_off: *was_off, ..Default::default() };
+        let replies = Vec::from_iter(were_off.iter().map(reply));
+        let judged = [1, 11].map(|seconds| judge(&replies, asked, Duration::from_secs(seconds)));
+        assert_eq!(judged, expected, "{were_off:?} of {asked}");
+    }
 }
 
 #[test]

@@ -13,6 +13,7 @@ use super::{PUBLISHER, blocking};
 use crate::facts::Facts;
 use crate::facts::copies::Stamp;
 use crate::state_file::StateFile;
+use crate::supervise::lock;
 
 const FILE: StateFile<BTreeMap<String, Stamp>> =
     StateFile { name: "stamps.json", limit_bytes: 4 << 20, if_damaged: Some(BTreeMap::new) };
@@ -32,6 +33,8 @@ pub(super) struct Reply {
     pub stamp: Option<Stamp>,
     /// The sequence number of this node's settings.
     pub revision: u64,
+    /// Whether this node has restarted since it got that stamp, so that the caller may have had later ones.
+    pub was_off: bool,
 }
 
 pub(crate) fn routes(config: &mut web::ServiceConfig) {
@@ -54,7 +57,9 @@ async fn answer(facts: web::Data<Facts>, http: HttpRequest, request: web::Json<R
         let Some(stamps) = stamps else { return false };
         let kept = stamps.get(&key).cloned();
         let higher = stamp.filter(|new| kept.as_ref().is_none_or(|kept| kept.counter < new.counter));
-        reply = Some(Reply { stamp: kept, revision });
+        let mut heard = lock(&facts.shared_copies(PUBLISHER).heard_from);
+        reply = Some(Reply { was_off: kept.is_some() && !heard.contains(&key), stamp: kept, revision });
+        heard.extend(higher.is_some().then(|| key.clone()));
         higher.map(|stamp| stamps.insert(key, stamp)).is_some()
     });
     reply.map_or_else(|| HttpResponse::ServiceUnavailable().finish(), |reply| HttpResponse::Ok().json(reply))

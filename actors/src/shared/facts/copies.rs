@@ -72,6 +72,8 @@ pub(crate) struct Shared {
     pub editing: tokio::sync::Mutex<()>,
     /// The stamps of other nodes, by WireGuard key. It is `None` until they are read from the volume.
     pub stamps: watch::Sender<Option<BTreeMap<String, Stamp>>>,
+    /// The keys of the nodes that have sent a higher stamp since this node's boot.
+    pub heard_from: std::sync::Mutex<BTreeSet<String>>,
     pub bytes: std::sync::Mutex<BTreeMap<String, u64>>,
     /// The key of this node's stamps, which is derived from its WireGuard key.
     pub stamp_key: std::sync::Mutex<zeroize::Zeroizing<[u8; 32]>>,
@@ -117,7 +119,7 @@ impl Hold {
             }
             Self::Unanswered => format!(
                 "{service} does not start, as no other node confirms that this disk is current; start and unlock \
-                 one, or remove those that are lost; to take this copy as it is, run {accept}"
+                 the others, or remove those that are lost; to take this copy as it is, run {accept}"
             ),
             Self::Rewound => format!(
                 "{service} does not start, as this disk was restored from a snapshot and lacks later writes; \

@@ -80,7 +80,7 @@ impl Forgeries {
             ("POST", "/stamp") => {
                 let stamp = json!({ "counter": MAX, "boot": "", "revision": MAX, "services": ["store"], "mac": "00" });
                 let forged = json!({ "key": self.cluster, "stamp": stamp });
-                (vec![forged], vec![json!({ "stamp": stamp, "revision": MAX })])
+                (vec![forged], vec![json!({ "stamp": stamp, "revision": MAX, "was_off": false })])
             }
             ("POST", "/grant/{node_id}") => request(json!({})),
 
