@@ -392,9 +392,13 @@ impl BackupJobs {
             history = target::update(&self.registry, settings, |history| history.notice(&plan, now()))?;
         }
         alarm("backup-overdue", history.overdue(&plan, now()));
-        alarm("backup-recovery", recovery::outdated(&self.registry, &self.config, key.is_ok())?);
+        let is_key_outdated = key.as_ref().is_ok_and(Key::is_outdated);
+        alarm(
+            "backup-recovery",
+            recovery::outdated(&self.registry, &self.config, (key.is_ok(), is_key_outdated))?,
+        );
         let outdated = "backups are still encrypted to the former owner; run `orama backup init`";
-        alarm("backup-key", key.as_ref().is_ok_and(Key::is_outdated).then(|| outdated.to_owned()));
+        alarm("backup-key", is_key_outdated.then(|| outdated.to_owned()));
         // Not an attempt, so that the first backup follows the key at once.
         let no_key = key.err().filter(|_| plan.interval > 0);
         let due = no_key.is_none() && history.due(&plan, now()).is_some_and(|due| due <= now());

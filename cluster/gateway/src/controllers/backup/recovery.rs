@@ -34,7 +34,11 @@ pub fn note_saved(registry: &Registry, files: &Files) -> Result<(), SqlError> {
 
 /// The text of the alarm. A cluster without a backup key or any backup has none. If it has a backup key but no record, as after
 /// release 0.5, its backups are assumed to have today's files.
-pub fn outdated(registry: &Registry, config: &Config, has_key: bool) -> Result<Option<String>, SqlError> {
+pub fn outdated(
+    registry: &Registry,
+    config: &Config,
+    (has_key, is_key_outdated): (bool, bool),
+) -> Result<Option<String>, SqlError> {
     let Some(saved) = saved(registry)? else {
         if has_key {
             note_saved(registry, &current(registry)?)?;
@@ -62,8 +66,7 @@ pub fn outdated(registry: &Registry, config: &Config, has_key: bool) -> Result<O
         (false, _) => "`orama cluster backup`",
     };
     // A wallet that has joined the owner does not open a backup under the former key.
-    let is_outdated = super::target::Key::read(registry, config).is_ok_and(|key| key.is_outdated());
-    let first = if is_outdated { "`orama backup init`, then " } else { "" };
+    let first = if is_key_outdated { "`orama backup init`, then " } else { "" };
     Ok(Some(format!("no backup has the new recovery files of {}; run {first}{command}", names.join(", "))))
 }
 
@@ -83,7 +86,7 @@ mod tests {
             (copy.public_key, copy.operator_key) = (node.into(), operator_key.into());
             registry.set_recovery_copy(&copy).unwrap();
         };
-        let alarm = || outdated(&registry, &config, false).unwrap();
+        let alarm = || outdated(&registry, &config, (false, false)).unwrap();
         for (node, last) in [("a", 2), ("b", 3)] {
             crate::registry::enroll_for_test(&registry, node, [10, 0, 0, last].into());
         }
