@@ -125,9 +125,11 @@ impl Inside {
 
     pub fn peak_memory_kib(&self, pid: u32) -> Result<u64, MachineError> {
         self.check()?;
-        let status = std::fs::read_to_string(self.0.join(format!("proc/{pid}/status"))).map_err(MachineError::Inside)?;
+        let status = std::fs::read_to_string(self.0.join(format!("proc/{pid}/status")))
+            .map_err(MachineError::Inside)?;
         let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
-        peak.and_then(|peak| peak.parse().ok()).ok_or(MachineError::Inside(std::io::ErrorKind::InvalidData.into()))
+        peak.and_then(|peak| peak.parse().ok())
+            .ok_or(MachineError::Inside(std::io::ErrorKind::InvalidData.into()))
     }
 
     fn ballast(&self) -> PathBuf {

@@ -144,7 +144,10 @@ fn a_file_that_has_not_changed_since_an_earlier_pass_is_not_read_again() {
     let file = File::options().read(true).write(true).open(nodes.data.join("kept")).unwrap();
     let reads = std::cell::Cell::new(0);
     let mut compare = || {
-        let count = || Ok(reads.set(reads.get() + 1));
+        let count = || {
+            reads.set(reads.get() + 1);
+            Ok(())
+        };
         let mut index =
             Index::read(nodes.target.begin_pass(ALWAYS).unwrap(), &mut nodes.digests, later, &count).unwrap();
         (index.changes(&file, &nix::sys::stat::fstat(&file).unwrap()).unwrap().len(), reads.take())

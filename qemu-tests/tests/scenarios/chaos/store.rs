@@ -15,10 +15,13 @@ pub const STORE: &str = "store";
 pub const PACE: Duration = Duration::from_millis(400);
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// When a write was sent and the node that acknowledged it, or why it failed.
+type Visit = Result<(Instant, Ipv4Addr), String>;
+
 #[derive(Default)]
 pub struct Record {
-    /// The members, each with the result of its last write: when that was sent, and the node that took it.
-    pub visits: Vec<(Inside, Result<(Instant, Ipv4Addr), String>)>,
+    /// The members, each with the result of its last write.
+    pub visits: Vec<(Inside, Visit)>,
     /// Without the rows that the owner has given up.
     pub acknowledged: BTreeSet<u64>,
     /// The first reply that lacked one of them.
