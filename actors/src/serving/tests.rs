@@ -362,6 +362,24 @@ async fn a_declared_or_recorded_home_is_the_only_node_that_runs_its_service() {
 }
 
 #[actix::test]
+async fn a_home_whose_data_is_old_is_not_rolled_back() {
+    use crate::facts::copies::{Copies, DiskCheck, Folder};
+
+    let mut cluster = Cluster::of(&[1, 2]).await;
+    cluster.accept("declared", 2).await;
+    let facts = &cluster.node(2).facts;
+    for (generation, rewound_from, is_missing, is_refused) in
+        [(1, None, false, false), (0, None, false, true), (1, Some(1), false, true), (1, None, true, false)]
+    {
+        let mut copies = Copies { check: DiskCheck::Answered, ..Copies::default() };
+        copies.stored.services.insert("declared".into(), Folder { generation, rewound_from, missing: None });
+        copies.missing.extend(is_missing.then(|| "declared".into()));
+        facts.publish_copies(Publisher::for_test(), copies.clone());
+        assert_eq!(facts.hold_against_rollback().is_some(), is_refused, "{copies:?}");
+    }
+}
+
+#[actix::test]
 async fn a_new_node_chooses_nothing_before_it_has_the_settings() {
     let mut cluster = Cluster::of(&[2, 3]).await;
     cluster.accept("db", 3).await;

@@ -80,6 +80,8 @@ impl ReleaseTrial {
                 (Health::WaitsForOwner, "all services are stopped".into())
             } else if has_fork(facts) {
                 (Health::WaitsForOwner, "a replica has forked".into())
+            } else if let Some(why) = facts.hold_against_rollback() {
+                (Health::WaitsForOwner, why)
             } else {
                 self.gather(facts).await.judge()
             };

@@ -34,6 +34,7 @@ pub enum RollbackRefused {
     Finalized(String),
     #[error("{0}; publish a fixed release")]
     NoTarget(String),
+    /// A write has failed, or another obstacle that the text explains and that can be removed.
     #[error("{0}")]
     Write(String),
 }
@@ -53,6 +54,9 @@ impl UpdateActor {
         }
         if let Some(why) = Record::bars_rollback(&settings.volume_root) {
             return Err(RollbackRefused::NoTarget(why));
+        }
+        if let Some(why) = facts.hold_against_rollback() {
+            return Err(RollbackRefused::Write(why));
         }
         if is_resharing(facts) {
             return Err(RollbackRefused::Resharing);

@@ -173,6 +173,24 @@ impl Facts {
             .or_else(|| is_other().then_some(Hold::NoData))
     }
 
+    /// Returns why the node must not be rolled back. A release that knows no holds would start the service on what
+    /// this node has. A missing folder is no reason, since the running release's profile may be its cause.
+    pub(crate) fn hold_against_rollback(&self) -> Option<String> {
+        let (node_id, copies) = (self.variables()?.node_id, self.copies());
+        let homes = self.0.profiles.borrow().placement.homes.clone();
+        let hold = homes.keys().chain(copies.stored.services.keys()).find_map(|service| {
+            if let Some(home) = homes.get(service).filter(|home| home.moving_to.as_ref() == Some(&node_id)) {
+                return Some(Hold::MovingTo(node_id.clone()).text(service, &home.node));
+            }
+            match self.held_by(service)? {
+                Hold::NoData if copies.missing.contains(service) => None,
+                Hold::NoData | Hold::Rewound => self.hold(service),
+                Hold::Checking | Hold::Unanswered | Hold::UnknownHome | Hold::MovingTo(_) => None,
+            }
+        })?;
+        Some(format!("the previous release may start a service on old or empty data: {hold}"))
+    }
+
     /// Returns the owner's record of the service's home.
     pub fn home(&self, service: &str) -> Option<Home> {
         self.0.profiles.borrow().placement.homes.get(service).cloned()
