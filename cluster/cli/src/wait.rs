@@ -1,6 +1,7 @@
 //! The one way in which the CLI waits: a deadline, a pause between attempts, and progress on stderr.
 //! The caller owns the loop, and decides what is worth another attempt and what a timeout means.
 
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use crate::output::Output;
@@ -73,6 +74,21 @@ impl Wait {
         if let Some(line) = self.line(step, self.elapsed()) {
             Output::new(crate::output::wants_json()).progress(&line);
         }
+    }
+
+    /// Shows `step` as [`Self::show`] does while `work` runs, for work that may block for long without a word.
+    pub fn during<T>(step: &str, work: impl FnOnce() -> T) -> T {
+        let mut wait = Self::up_to(Duration::MAX);
+        wait.show(step);
+        std::thread::scope(|scope| {
+            let (_working, ended) = mpsc::channel::<()>();
+            scope.spawn(move || {
+                while ended.recv_timeout(DEFAULT_PAUSE) == Err(mpsc::RecvTimeoutError::Timeout) {
+                    wait.show(step);
+                }
+            });
+            work()
+        })
     }
 
     fn line(&mut self, step: &str, now: Duration) -> Option<String> {

@@ -141,8 +141,9 @@ pub(super) fn stage_all<'a>(
         let next_challenge = if has_begun { status(gateway)?.challenge } else { order.challenge.clone() };
         let mut stager = Stager { gateway, challenge: &order.challenge, meter: Meter::new(output, "staged") };
         let stage = |part: &Part| {
-            output.progress(&format!("staging {} ({})", part.name, text::size(part.bytes)));
-            stage(&mut stager, part)
+            // An import program may build indexes for long after it has read the last byte.
+            let step = format!("staging {} ({})", part.name, text::size(part.bytes));
+            Wait::during(&step, || stage(&mut stager, part))
         };
         let Err(stop) = begun.map_err(Stop::Gateway).and_then(|_| order.parts.iter().try_for_each(stage))
         else {
