@@ -29,6 +29,7 @@ mod life_cycle;
 mod live_profile;
 mod lying_node;
 mod machines;
+mod major_upgrade;
 mod memory;
 mod moves;
 mod network_change;

@@ -35,28 +35,34 @@ pub fn path(folder: &Path, name: &str) -> String {
 /// Copies these examples into `folder`, each with the packages that its profile names, and writes the credentials.
 pub fn unpack(folder: &Path, names: &[&str]) {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../dist/share/orama/examples");
-    let cache = PathBuf::from(crate::own_service::debian_12()).with_file_name("example-roots");
-    fs::create_dir_all(&cache).or_fail();
-    let lock = fs::File::open(&cache).or_fail();
-    lock.lock().or_fail();
     for name in names {
         let profile = fs::read_to_string(examples.join(format!("{name}/{name}.toml"))).or_fail();
         let packages =
             profile.lines().find_map(|line| line.strip_prefix("# Packages: ")).expect("its packages");
-        if !cache.join(packages).exists() {
-            let partial = tempfile::tempdir_in(&cache).or_fail();
-            let extract =
-                ["--variant=extract", "--mode=chrootless", "--skip=check/chrootless", "--include", packages];
-            output(Command::new("mmdebstrap").args(extract).arg("bookworm").arg(partial.path().join("root")))
-                .unwrap();
-            fs::rename(partial.keep(), cache.join(packages)).or_fail();
-        }
-        output(Command::new("cp").arg("-al").args([cache.join(packages), folder.join(name)])).unwrap();
+        fs::create_dir_all(folder.join(name)).or_fail();
+        link_packages("bookworm", packages, &folder.join(name).join("root"));
         output(Command::new("cp").arg("-r").arg(examples.join(name)).arg(folder)).unwrap();
     }
     let made = rcgen::generate_simple_self_signed([PUBLIC_NAME.to_owned()]).or_fail();
     fs::write(folder.join("tls"), made.signing_key.serialize_pem() + &made.cert.pem()).or_fail();
     fs::write(folder.join("token"), format!("{TOKEN} \r\n")).or_fail();
+}
+
+/// Makes `root` from these packages of a Debian suite, as hard links into a cache.
+pub fn link_packages(suite: &str, packages: &str, root: &Path) {
+    let cache = PathBuf::from(crate::own_service::debian_12()).with_file_name("example-roots");
+    fs::create_dir_all(&cache).or_fail();
+    let lock = fs::File::open(&cache).or_fail();
+    lock.lock().or_fail();
+    let cached = cache.join(format!("{suite}-{packages}"));
+    if !cached.exists() {
+        let partial = tempfile::tempdir_in(&cache).or_fail();
+        let extract =
+            ["--variant=extract", "--mode=chrootless", "--skip=check/chrootless", "--include", packages];
+        output(Command::new("mmdebstrap").args(extract).arg(suite).arg(partial.path().join("root"))).unwrap();
+        fs::rename(partial.keep(), &cached).or_fail();
+    }
+    output(Command::new("cp").arg("-alT").arg(cached.join("root")).arg(root)).unwrap();
 }
 
 pub fn owner() -> String {
