@@ -16,7 +16,8 @@ use sha2::{Digest as _, Sha256};
 use super::pack::extents;
 use super::{EXTENTS_MAX, GoOn};
 
-const BLOCK_BYTES: u64 = 64 * 1024;
+/// A database writes scattered pages of this size when it stops, and larger blocks would multiply them.
+const BLOCK_BYTES: u64 = 8 * 1024;
 /// It bounds the memory of the source. Further files are sent whole in each pass.
 pub(super) const FILES_MAX: usize = 100_000;
 const END: u64 = u64::MAX;

@@ -124,6 +124,20 @@ fn only_changed_blocks_travel_also_after_a_rename_and_an_interruption() {
 }
 
 #[test]
+fn the_scattered_pages_that_a_database_writes_at_its_stop_cost_only_their_own_size() {
+    const PAGE: usize = 8192;
+    const WRITTEN: usize = 64;
+    let mut nodes = Nodes::new();
+    fs::write(nodes.data.join("table"), vec![1; 8 * WRITTEN * PAGE]).unwrap();
+    nodes.pass(None);
+    let table = File::options().write(true).open(nodes.data.join("table")).unwrap();
+    (0..WRITTEN).for_each(|page| table.write_all_at(&[2; PAGE], (8 * page * PAGE) as u64).unwrap());
+    let sent = nodes.pass(Some(3));
+    assert!(sent < (WRITTEN + 1) * PAGE, "{sent} bytes");
+    nodes.finish();
+}
+
+#[test]
 fn changes_for_another_index_or_that_are_cut_short_complete_nothing() {
     let mut nodes = Nodes::new();
     let (base, changes) = nodes.changes(true);
