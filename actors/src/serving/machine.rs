@@ -17,6 +17,13 @@ fn has_missed_settings(record: &ServingNodes, view: &View) -> bool {
     record.revision.saturating_add(1) < view.revision
 }
 
+/// Whether the node may conclude that nobody has a choice. A new node needs the word of all witnesses, since those
+/// that answer may be new too. If it sees only workers around it, it has missed a promotion.
+fn may_choose_first(record: &ServingNodes, view: &View, answers: usize) -> bool {
+    let is_new = view.has_just_joined && *record == ServingNodes::default() && view.nodes.len() > 1;
+    !is_new || answers >= view.witnesses.len().max(1)
+}
+
 /// Applies the first two rules.
 pub(super) fn known<'a>(service: &str, record: &'a ServingNodes, view: &'a View) -> Option<&'a Holder> {
     let spread = Some(&view.services[service]).filter(|spread| !spread.is_per_node)?;
@@ -46,7 +53,10 @@ pub(super) fn decide(record: &ServingNodes, view: &View, replies: &[ServingNodes
             None if needs_none && !has_missed_settings(record, view) => None,
             None if !has_majority => return None,
             None if needs_none => reported(name, &records),
-            None => reported(name, &records).or_else(|| first(spread, &services)),
+            None if may_choose_first(record, view, records.len() - 1) => {
+                reported(name, &records).or_else(|| first(spread, &services))
+            }
+            None => Some(reported(name, &records)?),
         };
         let entry = holder.map(|holder| (name.clone(), holder.clone()));
         services.extend(entry);

@@ -391,6 +391,35 @@ async fn a_new_node_chooses_nothing_before_it_has_the_settings() {
 }
 
 #[actix::test]
+async fn a_new_node_that_has_missed_a_promotion_does_not_make_itself_the_home() {
+    let mut cluster = Cluster::of(&[2, 3]).await;
+    cluster.leave(2);
+    cluster.workers.insert(id(3));
+    cluster.add(4);
+    cluster.node(4).facts.publish_enrolled_now(Publisher::for_test());
+    cluster.decide();
+    assert_eq!(cluster.reached_from(4, "db"), [0; 0]);
+    cluster.workers.clear();
+    cluster.decide();
+    assert_eq!(cluster.node(4).record.services["db"].node_id, id(2));
+}
+
+#[actix::test]
+async fn nodes_that_join_together_do_not_choose_a_home_among_themselves() {
+    let mut cluster = Cluster::of(&[3]).await;
+    cluster.node(3).is_off = true;
+    for last in [1, 2] {
+        cluster.add(last);
+        cluster.node(last).facts.publish_enrolled_now(Publisher::for_test());
+    }
+    cluster.decide();
+    assert_eq!(cluster.reached_from(1, "db"), [0; 0]);
+    cluster.node(3).is_off = false;
+    cluster.decide();
+    assert_eq!(cluster.reached("db"), [3]);
+}
+
+#[actix::test]
 async fn a_service_beside_another_copy_is_named_and_one_beside_none_fails_over() {
     let mut cluster = Cluster::of(&[1, 2, 3]).await;
     cluster.place("web", &[3]).await;

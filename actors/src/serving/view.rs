@@ -21,6 +21,8 @@ pub(super) struct View {
     pub services: BTreeMap<String, Spread>,
     /// The other control-plane nodes that this node asks when it lacks a choice.
     pub witnesses: Vec<Ipv4Addr>,
+    /// Whether this node has joined a running cluster since its boot.
+    pub has_just_joined: bool,
 }
 
 /// Where one service runs.
@@ -71,7 +73,8 @@ impl View {
     pub fn of(facts: &Facts, bound: &[String]) -> Option<Self> {
         let node = facts.node();
         let knows_members = knows_members(facts, &node);
-        let own_id = node.identity.filter(|_| node.volume_ready && knows_members)?.node_id;
+        let own = node.identity.filter(|_| node.volume_ready && knows_members)?;
+        let (own_id, has_just_joined) = (own.node_id, facts.enrolled_now() && own.first != Some(true));
         let nodes = facts.nodes_in_order();
         let holder = |(node_id, _): &(String, Ipv4Addr)| {
             let machines = facts.machines();
@@ -82,7 +85,14 @@ impl View {
         let services = bound.iter().map(|name| (name.clone(), Spread::of(facts, name, &holders))).collect();
         let witnesses = nodes.iter().filter(|(node_id, _)| *node_id != own_id && !facts.is_worker(node_id));
         let witnesses = witnesses.take(WITNESSES).map(|(_, address)| *address).collect();
-        Some(Self { own_id, revision: facts.placement_revision(), nodes: holders, services, witnesses })
+        Some(Self {
+            own_id,
+            revision: facts.placement_revision(),
+            nodes: holders,
+            services,
+            witnesses,
+            has_just_joined,
+        })
     }
 }
 

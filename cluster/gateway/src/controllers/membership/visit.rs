@@ -8,6 +8,7 @@ use actix_web::web::Bytes;
 use orama_config::settings::Document;
 use orama_protocol::agent::Status;
 use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList, REVISION_SKEW_SECONDS};
+use orama_protocol::roles::Roles;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, Body as _};
 use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
@@ -54,7 +55,7 @@ pub async fn visit(
         Ok(list) if list.revision == status.peers_revision && !repeat => Outcome::Settled,
         Ok(list) => {
             if status.peers_revision == 0
-                && let Err(why) = send_settings(registry, agents, node).await
+                && let Err(why) = send_statements(registry, agents, node).await
             {
                 return (Outcome::Failed(format!("cannot send the settings: {why}")), Some(answer));
             }
@@ -73,21 +74,20 @@ pub async fn visit(
 }
 
 /// A new control-plane node starts its services with its first list, so it must know by then which of them run
-/// elsewhere. A worker starts none without the settings. A refusal does not hold back the list, since the node
-/// would then never join.
-async fn send_settings(registry: &Arc<Registry>, agents: &Agents, node: &Node) -> Result<(), String> {
-    let read = |registry: &Registry| {
-        let Some(settings) = registry.statement(Document::KIND)? else { return Ok(None) };
-        Ok(Some((registry.statement(orama_wallet::owner::KIND)?, settings, registry.workers()?)))
+/// elsewhere, and which nodes to ask for their homes. A worker starts none without the settings. A refusal does not hold
+/// back the list, since the node would then never join.
+async fn send_statements(registry: &Arc<Registry>, agents: &Agents, node: &Node) -> Result<(), String> {
+    let node_id = node.node_id.clone();
+    let read = move |registry: &Registry| {
+        let mut statements = Vec::new();
+        // The changes of owner go first, since the node checks the others against the current owner.
+        for kind in [orama_wallet::owner::KIND, Roles::KIND, Document::KIND] {
+            statements.extend(default_if_damaged(registry.statement(kind))?);
+        }
+        let is_worker = !statements.is_empty() && default_if_damaged(registry.workers())?.contains(&node_id);
+        Ok(if is_worker { Vec::new() } else { statements })
     };
-    let stored = registry.store(move |registry| default_if_damaged(read(registry))).await;
-    let stored = stored.map_err(|error| error.to_string())?;
-    let Some((successions, settings, _)) = stored.filter(|(.., workers)| !workers.contains(&node.node_id))
-    else {
-        return Ok(());
-    };
-    // The changes of owner go first, since the node checks the settings against the current owner.
-    for statement in successions.into_iter().chain([settings]) {
+    for statement in registry.store(read).await.map_err(|error| error.to_string())? {
         match call::post(agents, node, AGENT_STATEMENT_PATH, &statement).await {
             Err(why) if why.is_absent() => return Err(why.to_string()),
             Err(why) => tracing::debug!(node_id = node.node_id, %why, "a new node refused a statement"),

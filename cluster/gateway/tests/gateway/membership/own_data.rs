@@ -1,6 +1,8 @@
 //! A service that does not replicate its data, while nodes join and leave.
 
 use orama_config::settings::Document;
+use orama_config::statement::draft;
+use orama_protocol::roles::Roles;
 use serde_json::{Value, json};
 
 use super::{cluster, id, told};
@@ -146,11 +148,12 @@ async fn the_report_names_the_node_that_serves_unreplicated_data_even_when_it_is
 }
 
 #[actix_web::test]
-async fn a_new_node_has_the_settings_before_its_first_list() {
+async fn a_new_node_has_the_roles_and_the_settings_before_its_first_list() {
     let (mut gateway, members) = cluster(&[5]).await;
     let settings = Document::parse("services.db.run = false", &Document::default()).unwrap();
     gateway.registry().put_statement(&settings.draft("ours", 1, &[7; 32]).unwrap()).unwrap();
+    gateway.registry().put_statement(&draft("ours", 1, &Roles::default()).unwrap()).unwrap();
     gateway.run().await;
     told(&gateway, &members[0]).await;
-    assert_eq!(members[0].first_statements(), ["settings"]);
+    assert_eq!(members[0].first_statements(), ["roles", "settings"]);
 }
