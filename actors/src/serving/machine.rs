@@ -17,8 +17,8 @@ fn has_missed_settings(record: &ServingNodes, view: &View) -> bool {
     record.revision.saturating_add(1) < view.revision
 }
 
-/// Whether the node may conclude that nobody has a choice. A new node needs the word of all witnesses, since those
-/// that answer may be new too. If it sees only workers around it, it has missed a promotion.
+/// Whether the node may pick a home itself when no witness reports one. A new node needs answers from all witnesses,
+/// since some may be new too. It also needs at least one: if it sees only workers, it has missed a promotion.
 fn may_choose_first(record: &ServingNodes, view: &View, answers: usize) -> bool {
     let is_new = view.has_just_joined && *record == ServingNodes::default() && view.nodes.len() > 1;
     !is_new || answers >= view.witnesses.len().max(1)

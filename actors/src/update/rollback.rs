@@ -34,7 +34,7 @@ pub enum RollbackRefused {
     Finalized(String),
     #[error("{0}; publish a fixed release")]
     NoTarget(String),
-    /// A write has failed, or another obstacle that the text explains and that can be removed.
+    /// A write has failed, or a service's data is old or still arriving. The rollback can be tried again later.
     #[error("{0}")]
     Write(String),
 }

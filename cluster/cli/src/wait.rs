@@ -76,7 +76,7 @@ impl Wait {
         }
     }
 
-    /// Shows `step` as [`Self::show`] does while `work` runs, for work that may block for long without a word.
+    /// Runs `work`, and meanwhile repeats `step` as progress from another thread, since `work` may block for minutes.
     pub fn during<T>(step: &str, work: impl FnOnce() -> T) -> T {
         let mut wait = Self::up_to(Duration::MAX);
         wait.show(step);

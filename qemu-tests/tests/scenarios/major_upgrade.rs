@@ -20,7 +20,7 @@ const PAGE: &str = include_str!("../../../docs/operate/postgresql.md");
 const SERVICES: [&str; 2] = ["postgres", "notes"];
 const NODES: usize = 3;
 const PATIENCE: Duration = Duration::from_secs(900);
-/// The page's commands that ask for confirmation get this flag.
+/// This flag skips the confirmation that an operator would type.
 const YES: &[&str] = &["--yes"];
 
 #[test]
@@ -68,7 +68,8 @@ fn postgresql_goes_to_a_new_major_version_and_back_with_its_rows() {
     assert_eq!(owned.wait("the note", || kit::client(owned).read("notes")), "before");
 }
 
-/// Runs a command of the page with further flags. The backup is a file, so it needs no `ID`.
+/// Checks that [`PAGE`] has this command, and runs it with `flags`. The placeholder `ID` is dropped, since the test
+/// restores with `--file` and not from a bucket.
 #[track_caller]
 fn follow(owned: &OwnedCluster, command: &str, flags: &[&str]) -> Value {
     assert!(PAGE.lines().any(|line| line.trim() == format!("orama {command}")), "the page lacks `{command}`");

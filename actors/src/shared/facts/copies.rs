@@ -173,8 +173,9 @@ impl Facts {
             .or_else(|| is_other().then_some(Hold::NoData))
     }
 
-    /// Returns why the node must not be rolled back. A release that knows no holds would start the service on what
-    /// this node has. A missing folder is no reason, since the running release's profile may be its cause.
+    /// Returns why the node must not be rolled back. Releases before 0.6 ignore a [`Hold`], and would start a service
+    /// on old or incomplete data. A missing data folder does not block a rollback, since the running release may have
+    /// changed the folder's path by mistake.
     pub(crate) fn hold_against_rollback(&self) -> Option<String> {
         let (node_id, copies) = (self.variables()?.node_id, self.copies());
         let homes = self.0.profiles.borrow().placement.homes.clone();

@@ -80,7 +80,7 @@ async fn send_statements(registry: &Arc<Registry>, agents: &Agents, node: &Node)
     let node_id = node.node_id.clone();
     let read = move |registry: &Registry| {
         let mut statements = Vec::new();
-        // The changes of owner go first, since the node checks the others against the current owner.
+        // The changes of owner go first, since the node verifies the roles and settings with the current owner's key.
         for kind in [orama_wallet::owner::KIND, Roles::KIND, Document::KIND] {
             statements.extend(default_if_damaged(registry.statement(kind))?);
         }
