@@ -19,6 +19,7 @@ use orama_protocol::routes::{SERVING, SETTINGS};
 use orama_protocol::statement::Progress;
 
 pub use self::inventory::own_data;
+use self::machine::Replies;
 use self::view::View;
 use crate::facts::Facts;
 use crate::facts::placement::ServingNodes;
@@ -68,10 +69,10 @@ async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
     loop {
         let mut is_settled = true;
         if let Some(view) = View::of(facts, bound) {
-            let mut decided = machine::decide(&record, &view, &[]);
+            let mut decided = machine::decide(&record, &view, &Replies::default());
             if decided.is_none() {
                 facts.publish_serving(PUBLISHER, machine::destinations(&record, &view));
-                decided = machine::decide(&record, &view, &ask(&view).await);
+                decided = decide_with_peers(&record, &view, record_of).await;
             }
             is_settled = decided.is_some();
             record = decided.unwrap_or(record);
@@ -113,25 +114,46 @@ async fn wait_for_settings(facts: &Facts, bound: &[String]) {
     let began = orama_runtime::now();
     while let Some(view) = View::of(facts, bound)
         && orama_runtime::elapsed(began) < SETTINGS_LIMIT
-        && ask(&view).await.iter().any(|reply| reply.revision > view.revision)
+        && ask(&view.witnesses, record_of).await.iter().any(|(reply, _)| reply.revision > view.revision)
     {
         tokio::time::sleep(FIRST_PAUSE).await;
     }
 }
 
-/// Returns the records of the witnesses that answer.
-async fn ask(view: &View) -> Vec<ServingNodes> {
-    join_all(view.witnesses.iter().copied().map(record_of)).await.into_iter().flatten().collect()
+/// A node's record, and whether that node runs a release before 0.6.
+type Reply = (ServingNodes, bool);
+
+/// Asks the witnesses, and the other nodes too if that is not enough.
+async fn decide_with_peers(
+    record: &ServingNodes,
+    view: &View,
+    record_of: impl AsyncFn(Ipv4Addr) -> Option<Reply> + Copy,
+) -> Option<ServingNodes> {
+    let (witnesses, are_older): (_, Vec<bool>) = ask(&view.witnesses, record_of).await.into_iter().unzip();
+    let mut replies =
+        Replies { witnesses, has_older_witness: are_older.contains(&true), ..Replies::default() };
+    if let Some(decided) = machine::decide(record, view, &replies) {
+        return Some(decided);
+    }
+    replies.others.extend(ask(&view.others, record_of).await.into_iter().map(|(record, _)| record));
+    machine::decide(record, view, &replies)
 }
 
-async fn record_of(node: Ipv4Addr) -> Option<ServingNodes> {
+/// Returns the replies of the nodes that answer.
+async fn ask(nodes: &[Ipv4Addr], record_of: impl AsyncFn(Ipv4Addr) -> Option<Reply>) -> Vec<Reply> {
+    join_all(nodes.iter().map(|node| record_of(*node))).await.into_iter().flatten().collect()
+}
+
+async fn record_of(node: Ipv4Addr) -> Option<Reply> {
     let record = peers::request(node, SERVING).send::<ServingNodes>().await.ok()?;
-    if record.as_ref().is_some_and(|record| !record.services.is_empty()) {
-        return record;
+    let is_older = record.is_none();
+    if let Some(record) = record.filter(|record| !record.services.is_empty()) {
+        return Some((record, is_older));
     }
     // A node without any choice, as one of an earlier release, still tells which settings it has.
     let progress = peers::request(node, SETTINGS).send::<Progress>().await.ok()?;
-    Some(ServingNodes { revision: progress.map_or(0, |it| it.sequence), ..ServingNodes::default() })
+    let revision = progress.map_or(0, |it| it.sequence);
+    Some((ServingNodes { revision, ..ServingNodes::default() }, is_older))
 }
 
 /// Runs `work` on a blocking thread, and logs its failure.

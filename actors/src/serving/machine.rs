@@ -5,23 +5,36 @@
 //!    all settings since.
 //! 3. The control plane has a choice: that one.
 //! 4. Nobody has one: the node of the data that the service uses, or else the first, which is the one that
-//!    releases before 0.6 preferred.
+//!    releases before 0.6 preferred. For a service with data, every node must have said that it has none.
 
 use std::collections::BTreeMap;
 
 use super::view::{Spread, View};
 use crate::facts::placement::{Holder, ServingNodes};
 
+/// The records of the nodes that have answered.
+#[derive(Default)]
+pub(super) struct Replies {
+    pub witnesses: Vec<ServingNodes>,
+    pub others: Vec<ServingNodes>,
+    /// Whether a witness runs a release before 0.6, and so sends connections to the first node.
+    pub has_older_witness: bool,
+}
+
 /// Whether the node may have missed settings that chose a node, and were replaced by later ones.
 fn has_missed_settings(record: &ServingNodes, view: &View) -> bool {
     record.revision.saturating_add(1) < view.revision
 }
 
-/// Whether the node may pick a home itself when no witness reports one. A new node needs answers from all witnesses,
-/// since some may be new too. It also needs at least one: if it sees only workers, it has missed a promotion.
-fn may_choose_first(record: &ServingNodes, view: &View, answers: usize) -> bool {
-    let is_new = view.has_just_joined && *record == ServingNodes::default() && view.nodes.len() > 1;
-    !is_new || answers >= view.witnesses.len().max(1)
+/// Whether no node can know of another home. A majority would not show that: it may consist of new nodes, and a node
+/// that has missed a promotion takes the wrong nodes for the control plane. A worker can object, but not choose.
+fn is_unopposed(service: &str, home: &Holder, view: &View, replies: &Replies) -> bool {
+    let all = || replies.witnesses.iter().chain(&replies.others);
+    let agrees = |reply: &ServingNodes| {
+        reply.revision <= view.revision && reply.services.get(service).is_none_or(|it| it == home)
+    };
+    all().all(agrees)
+        && (replies.has_older_witness || all().count() == view.witnesses.len() + view.others.len())
 }
 
 /// Applies the first two rules.
@@ -32,10 +45,11 @@ pub(super) fn known<'a>(service: &str, record: &'a ServingNodes, view: &'a View)
     spread.chosen.as_ref().or(kept)
 }
 
-/// Returns the new record, or `None` if that takes the `replies` of more witnesses.
-pub(super) fn decide(record: &ServingNodes, view: &View, replies: &[ServingNodes]) -> Option<ServingNodes> {
+/// Returns the new record, or `None` if that takes the `replies` of more nodes.
+pub(super) fn decide(record: &ServingNodes, view: &View, replies: &Replies) -> Option<ServingNodes> {
     // A witness with later settings knows a placement that this node does not.
-    let mut records = Vec::from_iter(replies.iter().filter(|reply| reply.revision <= view.revision));
+    let mut records =
+        Vec::from_iter(replies.witnesses.iter().filter(|reply| reply.revision <= view.revision));
     records.push(record);
     let has_majority = 2 * records.len() > view.witnesses.len() + 1;
     let mut services: BTreeMap<String, Holder> = BTreeMap::new();
@@ -53,10 +67,11 @@ pub(super) fn decide(record: &ServingNodes, view: &View, replies: &[ServingNodes
             None if needs_none && !has_missed_settings(record, view) => None,
             None if !has_majority => return None,
             None if needs_none => reported(name, &records),
-            None if may_choose_first(record, view, records.len() - 1) => {
-                reported(name, &records).or_else(|| first(spread, &services))
+            None => {
+                let is_free =
+                    |home: &&Holder| !spread.has_own_data || is_unopposed(name, home, view, replies);
+                Some(reported(name, &records).or_else(|| first(spread, &services).filter(is_free))?)
             }
-            None => Some(reported(name, &records)?),
         };
         let entry = holder.map(|holder| (name.clone(), holder.clone()));
         services.extend(entry);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Scope};
 use orama_config::statement::Authority;
@@ -52,6 +53,8 @@ struct Node {
     key: String,
     record: ServingNodes,
     is_off: bool,
+    /// Whether it runs release 0.5, which keeps no record.
+    is_older: bool,
 }
 
 #[derive(Default)]
@@ -96,7 +99,15 @@ impl Cluster {
         let key = format!("key {}", self.machines_made);
         self.nodes.insert(
             last,
-            Node { facts, settings, volume, key, record: ServingNodes::default(), is_off: false },
+            Node {
+                facts,
+                settings,
+                volume,
+                key,
+                record: ServingNodes::default(),
+                is_off: false,
+                is_older: false,
+            },
         );
     }
 
@@ -191,16 +202,18 @@ impl Cluster {
 
     /// Gives each running node two turns, so that the order of the nodes does not matter.
     fn decide(&mut self) {
-        let running =
-            Vec::from_iter(self.nodes.iter().filter(|(_, node)| !node.is_off).map(|(last, _)| *last));
+        let running = self.nodes.iter().filter(|(_, node)| !node.is_off && !node.is_older);
+        let running = Vec::from_iter(running.map(|(last, _)| *last));
         for last in running.iter().chain(&running) {
             let view = self.view(*last);
-            let witnesses = view.witnesses.iter().map(|node| &self.nodes[&node.octets()[3]]);
-            let replies =
-                Vec::from_iter(witnesses.filter(|node| !node.is_off).map(|node| node.record.clone()));
+            let record_of = async |node: Ipv4Addr| {
+                let node = Some(&self.nodes[&node.octets()[3]]).filter(|node| !node.is_off)?;
+                Some((node.record.clone(), node.is_older))
+            };
+            let record = &self.nodes[last].record;
+            let decided = machine::decide(record, &view, &Replies::default())
+                .or_else(|| decide_with_peers(record, &view, record_of).now_or_never().unwrap());
             let node = self.node(*last);
-            let decided = machine::decide(&node.record, &view, &[])
-                .or_else(|| machine::decide(&node.record, &view, &replies));
             node.record = decided.unwrap_or_else(|| node.record.clone());
             node.facts.publish_serving_record(PUBLISHER, node.record.clone());
             node.facts.publish_serving(PUBLISHER, machine::destinations(&node.record, &view));
@@ -254,6 +267,10 @@ async fn an_updated_cluster_keeps_its_first_node_and_is_told_of_its_copies() {
     let mut cluster = Cluster::default();
     [2, 3, 4].into_iter().for_each(|last| cluster.add(last));
     cluster.node(4).is_off = true;
+    cluster.node(2).is_older = true;
+    cluster.decide();
+    assert_eq!(cluster.reached_from(3, "web"), [2]);
+    cluster.node(2).is_older = false;
     cluster.decide();
     assert_eq!(cluster.reached("web"), [2]);
     let told = format!("on {}, {}, {}; connections go only to {};", id(2), id(3), id(4), id(2));
@@ -325,7 +342,7 @@ async fn a_node_that_was_off_takes_the_home_from_the_settings_and_a_new_one_has_
     cluster.join(4).await;
     assert_eq!([1, 4].map(|last| cluster.reached_from(last, "db")), [[3], [3]]);
     assert_eq!([1, 4].map(|last| cluster.reached_from(last, "uploads")), [vec![1], vec![]]);
-    assert!(cluster.alarms_of(&["uploads"]).concat().contains("cannot ask a majority"));
+    assert!(cluster.alarms_of(&["uploads"]).concat().contains("have not told it"));
     cluster.node(2).is_off = false;
     cluster.decide();
     assert_eq!((cluster.reached("web"), cluster.reached("uploads")), (vec![3], vec![1]));
@@ -396,7 +413,6 @@ async fn a_new_node_that_has_missed_a_promotion_does_not_make_itself_the_home() 
     cluster.leave(2);
     cluster.workers.insert(id(3));
     cluster.add(4);
-    cluster.node(4).facts.publish_enrolled_now(Publisher::for_test());
     cluster.decide();
     assert_eq!(cluster.reached_from(4, "db"), [0; 0]);
     cluster.workers.clear();
@@ -408,15 +424,56 @@ async fn a_new_node_that_has_missed_a_promotion_does_not_make_itself_the_home() 
 async fn nodes_that_join_together_do_not_choose_a_home_among_themselves() {
     let mut cluster = Cluster::of(&[3]).await;
     cluster.node(3).is_off = true;
-    for last in [1, 2] {
-        cluster.add(last);
-        cluster.node(last).facts.publish_enrolled_now(Publisher::for_test());
-    }
+    [1, 2].into_iter().for_each(|last| cluster.add(last));
     cluster.decide();
     assert_eq!(cluster.reached_from(1, "db"), [0; 0]);
     cluster.node(3).is_off = false;
     cluster.decide();
     assert_eq!(cluster.reached("db"), [3]);
+}
+
+#[actix::test]
+async fn new_nodes_that_see_only_each_other_as_control_plane_choose_no_home() {
+    for newcomers in [&[1][..], &[1, 2]] {
+        let mut cluster = Cluster::of(&[3]).await;
+        cluster.workers.insert(id(3));
+        cluster.run(&format!("enable db --node {}", id(3))).await;
+        newcomers.iter().for_each(|last| cluster.add(*last));
+        cluster.send_settings().await;
+        assert_eq!(cluster.reached_from(1, "db"), [0; 0], "{newcomers:?}");
+        assert!(
+            cluster.alarms().concat().contains("service accept db --node NODE"),
+            "{:?}",
+            cluster.alarms()
+        );
+    }
+}
+
+#[actix::test]
+async fn nodes_that_joined_while_a_service_was_disabled_choose_no_other_home() {
+    let mut cluster = Cluster::of(&[3]).await;
+    cluster.run("disable db").await;
+    cluster.join(1).await;
+    cluster.join(2).await;
+    cluster.node(3).is_off = true;
+    cluster.run("enable db").await;
+    assert_eq!(cluster.reached("db"), [0; 0]);
+    cluster.node(3).is_off = false;
+    cluster.send_settings().await;
+    assert_eq!(cluster.reached("db"), [3]);
+}
+
+#[actix::test]
+async fn a_first_home_is_chosen_once_every_node_has_answered() {
+    let mut cluster = Cluster::default();
+    cluster.workers.insert(id(4));
+    (1..=4).for_each(|last| cluster.add(last));
+    cluster.node(4).is_off = true;
+    cluster.decide();
+    assert_eq!(cluster.reached("db"), [0; 0]);
+    cluster.node(4).is_off = false;
+    cluster.decide();
+    assert_eq!(cluster.reached("db"), [1]);
 }
 
 #[actix::test]

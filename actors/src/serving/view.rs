@@ -21,8 +21,8 @@ pub(super) struct View {
     pub services: BTreeMap<String, Spread>,
     /// The other control-plane nodes that this node asks when it lacks a choice.
     pub witnesses: Vec<Ipv4Addr>,
-    /// Whether this node has joined a running cluster since its boot.
-    pub has_just_joined: bool,
+    /// All further nodes. They are asked only before the first home of a service is chosen.
+    pub others: Vec<Ipv4Addr>,
 }
 
 /// Where one service runs.
@@ -73,8 +73,7 @@ impl View {
     pub fn of(facts: &Facts, bound: &[String]) -> Option<Self> {
         let node = facts.node();
         let knows_members = knows_members(facts, &node);
-        let own = node.identity.filter(|_| node.volume_ready && knows_members)?;
-        let (own_id, has_just_joined) = (own.node_id, facts.enrolled_now() && own.first != Some(true));
+        let own_id = node.identity.filter(|_| node.volume_ready && knows_members)?.node_id;
         let nodes = facts.nodes_in_order();
         let holder = |(node_id, _): &(String, Ipv4Addr)| {
             let machines = facts.machines();
@@ -83,15 +82,17 @@ impl View {
         };
         let holders = Vec::from_iter(nodes.iter().filter_map(holder));
         let services = bound.iter().map(|name| (name.clone(), Spread::of(facts, name, &holders))).collect();
-        let witnesses = nodes.iter().filter(|(node_id, _)| *node_id != own_id && !facts.is_worker(node_id));
-        let witnesses = witnesses.take(WITNESSES).map(|(_, address)| *address).collect();
+        let peers = || nodes.iter().filter(|(node_id, _)| *node_id != own_id);
+        let witnesses = peers().filter(|(node_id, _)| !facts.is_worker(node_id)).take(WITNESSES);
+        let witnesses = Vec::from_iter(witnesses.map(|(_, address)| *address));
+        let others = peers().map(|(_, address)| *address).filter(|it| !witnesses.contains(it)).collect();
         Some(Self {
             own_id,
             revision: facts.placement_revision(),
             nodes: holders,
             services,
             witnesses,
-            has_just_joined,
+            others,
         })
     }
 }
