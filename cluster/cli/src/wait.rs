@@ -76,15 +76,14 @@ impl Wait {
         }
     }
 
-    /// Runs `work`, and meanwhile repeats `step` as progress from another thread, since `work` may block for minutes.
-    pub fn during<T>(step: &str, work: impl FnOnce() -> T) -> T {
-        let mut wait = Self::up_to(Duration::MAX);
-        wait.show(step);
+    /// Runs `work`, and shows `step` after each pause until it returns. Another thread does that, since `work` may block
+    /// for minutes.
+    pub fn during<T>(mut self, step: &str, work: impl FnOnce() -> T) -> T {
         std::thread::scope(|scope| {
             let (_working, ended) = mpsc::channel::<()>();
             scope.spawn(move || {
-                while ended.recv_timeout(DEFAULT_PAUSE) == Err(mpsc::RecvTimeoutError::Timeout) {
-                    wait.show(step);
+                while ended.recv_timeout(self.pause) == Err(mpsc::RecvTimeoutError::Timeout) {
+                    self.show(step);
                 }
             });
             work()

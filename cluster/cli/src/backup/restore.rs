@@ -143,7 +143,9 @@ pub(super) fn stage_all<'a>(
         let stage = |part: &Part| {
             // An import program may build indexes for long after it has read the last byte.
             let step = format!("staging {} ({})", part.name, text::size(part.bytes));
-            Wait::during(&step, || stage(&mut stager, part))
+            let mut wait = Wait::up_to(Duration::MAX);
+            wait.show(&step);
+            wait.during(&step, || stage(&mut stager, part))
         };
         let Err(stop) = begun.map_err(Stop::Gateway).and_then(|_| order.parts.iter().try_for_each(stage))
         else {

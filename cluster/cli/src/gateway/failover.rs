@@ -8,7 +8,7 @@
 
 use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, Once, PoisonError, mpsc};
+use std::sync::{Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
 use orama_protocol::errors::ErrorCode;
@@ -138,16 +138,7 @@ fn headers(is_read: bool, is_patient: bool) -> std::io::Result<Vec<(&'static str
 }
 
 fn with_progress(send: impl FnOnce() -> Sent) -> Sent {
-    std::thread::scope(|scope| {
-        let (_until_sent, ended) = mpsc::channel::<()>();
-        scope.spawn(move || {
-            let mut wait = Wait::up_to(Duration::MAX);
-            while ended.recv_timeout(SLOW_CALL) == Err(mpsc::RecvTimeoutError::Timeout) {
-                wait.show("waiting for the gateway's response");
-            }
-        });
-        send()
-    })
+    Wait::up_to(Duration::MAX).every(SLOW_CALL).during("waiting for the gateway's response", send)
 }
 
 fn degraded(response: &Response<Body>) -> Option<String> {
