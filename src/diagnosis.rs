@@ -19,8 +19,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ipnet::Ipv4Net;
+use orama_actors::facts::Facts;
 use orama_actors::logs::Logs;
-use orama_actors::services::Roster;
 use orama_protocol::diagnosis::{Diagnosis, ENTRIES_MAX, Topic};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -41,8 +41,8 @@ pub struct Sources {
     /// The image's date, in Unix seconds. A development node has none.
     pub(crate) source_date: Option<u64>,
     visibility: Visibility,
-    /// Each service's name and uid.
-    users: Vec<(String, u32)>,
+    /// Returns the name and the profile's uid of each service that the node has now.
+    users: Arc<dyn Fn() -> Vec<(String, u32)> + Send + Sync>,
     run: PathBuf,
     mesh_network: Ipv4Net,
     time_servers: Vec<String>,
@@ -71,16 +71,16 @@ impl Sources {
     pub(crate) fn new(
         platform: &dyn Platform,
         settings: &Settings,
-        roster: &Roster,
+        facts: &Facts,
         logs: Logs,
         date: SystemTime,
     ) -> Self {
-        let users = roster.plans.iter().map(|plan| (plan.name.clone(), platform.service_user(plan.uid)));
+        let facts = facts.clone();
         Self {
             logs,
             source_date: Some(unix_seconds(date)).filter(|seconds| *seconds > 0),
             visibility: platform.visibility(),
-            users: users.collect(),
+            users: Arc::new(move || facts.policies().iter().map(|it| (it.name.clone(), it.uid)).collect()),
             run: settings.run.clone(),
             mesh_network: settings.mesh_network,
             time_servers: settings.config.time.servers.clone(),
@@ -97,7 +97,7 @@ impl Sources {
             logs: Logs::at(&root.join("logs")),
             source_date: None,
             visibility: Visibility::Guest,
-            users: Vec::new(),
+            users: Arc::new(Vec::new),
             run: PathBuf::new(),
             mesh_network: orama_mesh::MESH_NETWORK,
             time_servers: Vec::new(),
@@ -108,13 +108,13 @@ impl Sources {
         }
     }
 
-    pub(crate) fn services(&self) -> impl Iterator<Item = &str> {
-        self.users.iter().map(|(name, _)| name.as_str())
+    pub(crate) fn services(&self) -> impl Iterator<Item = String> {
+        (self.users)().into_iter().map(|(name, _)| name)
     }
 
     fn service_of(&self, uid: u32) -> String {
-        let service = self.users.iter().find(|(_, user)| *user == uid).map(|(name, _)| name.as_str());
-        service.unwrap_or(if uid == 0 { "agent" } else { "" }).to_owned()
+        let service = (self.users)().into_iter().find(|(_, user)| *user == uid).map(|(name, _)| name);
+        service.unwrap_or_else(|| if uid == 0 { "agent" } else { "" }.to_owned())
     }
 
     fn resolv_conf(&self) -> PathBuf {
@@ -195,6 +195,6 @@ fn first<T>(mut entries: Vec<T>, what: &str, notes: &mut Vec<String>) -> Vec<T> 
 impl Sources {
     /// Returns sources with one service, `rqlite`, which runs as user 1001.
     pub(crate) fn with_rqlite(root: &Path) -> Self {
-        Self { users: vec![("rqlite".into(), 1001)], run: root.into(), ..Self::of_volume(root) }
+        Self { users: Arc::new(|| vec![("rqlite".into(), 1001)]), run: root.into(), ..Self::of_volume(root) }
     }
 }

@@ -3,17 +3,19 @@
 //! connections to a service that is not placed there.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use orama_actors::facts::Facts;
+use orama_policy::Policy;
 use orama_protocol::services::{Directory, Listing};
 use orama_volume::vault::{ensure_directory, write_atomically};
 
 /// Writes the file, and rewrites it whenever the cluster or a profile changes. It returns after a failed
 /// write, so that its supervisor restarts it.
-pub async fn keep(file: PathBuf, facts: Facts, services: Vec<String>) {
+pub async fn keep(file: PathBuf, facts: Facts) {
     let (mut changes, mut placed, mut written) = (facts.watch(), facts.watch_profiles(), None);
     loop {
-        let current = directory(&facts, &services);
+        let current = directory(&facts);
         if written.as_ref() != Some(&current) {
             if let Err(error) = write(&file, &current) {
                 tracing::error!(
@@ -37,12 +39,12 @@ fn write(file: &Path, directory: &Directory) -> Result<(), Box<dyn std::error::E
     Ok(write_atomically(file, &serde_json::to_vec(directory)?, 0o644)?)
 }
 
-fn directory(facts: &Facts, services: &[String]) -> Directory {
+fn directory(facts: &Facts) -> Directory {
     // Every node uses the same order, so that one instance gets all connections, including those of an ACME
     // authority.
     let nodes = facts.nodes_in_order();
-    let list = |service: &String| {
-        let (policy, mut listing) = (facts.policy(service)?, Listing::default());
+    let list = |policy: Arc<Policy>| {
+        let (service, mut listing) = (&policy.name, Listing::default());
         for (node_id, address) in nodes.iter().filter(|(node_id, _)| facts.runs_on(node_id, service)) {
             let list = if facts.serves(node_id, service) { &mut listing.nodes } else { &mut listing.others };
             list.push(*address);
@@ -52,9 +54,9 @@ fn directory(facts: &Facts, services: &[String]) -> Directory {
             (listing.names, listing.tls_port) = (tls.names.clone(), Some(tls.port));
             listing.proxy_protocol = tls.proxy_protocol;
         }
-        Some((service.clone(), listing))
+        (service.clone(), listing)
     };
-    services.iter().filter_map(list).collect()
+    facts.policies().into_iter().map(list).collect()
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ async fn it_lists_the_nodes_on_which_the_settings_place_a_service_in_one_order()
     let members = vec![member(10, true), member(3, true), member(1, true), member(11, false)];
     facts.set_members(members, Default::default());
 
-    let listing = &directory(facts, &["app".into()])["app"];
+    let listing = &directory(facts)["app"];
     assert_eq!(listing.nodes, [1, 2, 10].map(at));
     assert_eq!((&listing.ports, listing.tls_port), (&vec![8000, 8443], Some(8443)));
     assert_eq!(listing.names, ["app.example"]);

@@ -49,12 +49,12 @@ struct Entry {
 }
 
 impl Filter {
-    fn follow(&mut self, facts: &Facts, services: &[String]) {
-        self.entries.retain(|entry| !services.contains(&entry.of));
-        let running = services.iter().filter(|name| facts.runs_here(name));
-        self.entries
-            .extend(running.filter_map(|name| facts.policy(name)).flat_map(|policy| entries_of(&policy)));
-        let policies: Vec<Arc<Policy>> = services.iter().filter_map(|name| facts.policy(name)).collect();
+    fn follow(&mut self, facts: &Facts, is_followed: impl Fn(&str) -> bool) {
+        // No service runs as root, so those entries are the agent's.
+        self.entries.retain(|entry| entry.uid == ROOT || !is_followed(&entry.of));
+        let policies = Vec::from_iter(facts.policies().into_iter().filter(|it| is_followed(&it.name)));
+        let running = policies.iter().filter(|policy| facts.runs_here(&policy.name));
+        self.entries.extend(running.flat_map(|policy| entries_of(policy)));
         self.closed.clear();
         for worker in facts.workers() {
             let Some(address) = worker.strip_prefix("node-").and_then(|it| it.parse().ok()) else { continue };
@@ -111,13 +111,18 @@ impl Firewall {
     /// Keeps the open ports of these services in line with their current profiles, and closes the ports of a
     /// service that is turned off.
     pub async fn follow_profiles(self, facts: Facts, services: Vec<String>) {
+        self.follow(facts, |name| services.iter().any(|it| it == name)).await;
+    }
+
+    /// Like [`Self::follow_profiles`], for those of the node's current services that `is_followed` selects.
+    pub(crate) async fn follow(self, facts: Facts, is_followed: impl Fn(&str) -> bool) {
         // No filter was installed if the node uses another system's network, so there is nothing to update.
         if self.rules().is_empty() {
             return;
         }
         let mut changes = facts.watch_profiles();
         loop {
-            let failure = self.change(|filter| filter.follow(&facts, &services)).err();
+            let failure = self.change(|filter| filter.follow(&facts, &is_followed)).err();
             facts.report_alarm(PROFILES_ALARM, failure.map(alarm_text));
             if changes.changed().await.is_err() {
                 return;
@@ -244,7 +249,7 @@ mod tests {
         let own = Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1) };
         let mut filter = Filter { entries: vec![own], ..Filter::default() };
         let mut has = |ports: &[u16]| {
-            filter.follow(facts, &["app".into()]);
+            filter.follow(facts, |_| true);
             filter.entries.iter().map(|entry| entry.opening).eq(ports.iter().copied().map(Opening::PublicTcp))
         };
         assert!(has(&[1, 80, 443]));

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use orama_actors::facts::{Facts, NodeFacts};
 use orama_volume::vault::{VaultError, ensure_directory, write_atomically};
 
-/// Writes the hosts file, and starts a task that rewrites it whenever the cluster changes.
-pub fn keep(file: &Path, facts: &Facts, services: Vec<String>) -> Result<(), VaultError> {
+/// Writes the hosts file, and starts a task that rewrites it whenever the cluster or its services change.
+pub fn keep(file: &Path, facts: &Facts) -> Result<(), VaultError> {
     ensure_directory(file.parent().unwrap_or(file), 0o755, None)?;
     let (tasks, file, facts) = (facts.tasks(), PathBuf::from(file), facts.clone());
     let (changes, placed) = (facts.watch(), facts.watch_profiles());
@@ -18,6 +18,7 @@ pub fn keep(file: &Path, facts: &Facts, services: Vec<String>) -> Result<(), Vau
             let name = facts.policy(service).map_or_else(|| service.to_owned(), |it| it.hostname.clone());
             facts.runs_on(node_id, service).then_some(name)
         };
+        let services = Vec::from_iter(facts.policies().iter().map(|policy| policy.name.clone()));
         text(&facts.node(), &services, |node_id, service| facts.serves(node_id, service), hostname)
     };
     let written = RefCell::new(current());

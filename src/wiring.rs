@@ -122,7 +122,7 @@ pub async fn run_on(
     let logs = actors.logs();
     loops::sync_logs(&actors, logs.clone());
     shipping::follow(config.logs.clone(), &logs, screen.log.clone(), facts.clone());
-    let sources = Sources::new(platform, &settings, &roster, logs.clone(), system.image.date);
+    let sources = Sources::new(platform, &settings, facts, logs.clone(), system.image.date);
     let launcher = platform.launcher(&policies, facts)?;
     let programs = orama_actors::service::programs::Programs::new(Arc::clone(&launcher), logs.clone());
     let common = actors.start_services(launcher, logs, &policies, &roster, timings)?;
@@ -131,11 +131,10 @@ pub async fn run_on(
     let shipped = roster::shipped(profiles, config.trust().as_ref());
     let release = actors.release_trial(&system, config, timings);
     actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
-    let services: Vec<String> = roster.plans.iter().map(|plan| plan.name.clone()).collect();
     orama_actors::homes::start(facts, volume.data.root());
     orama_actors::serving::start(facts, volume.data.root());
-    names::keep(&settings.run.join(HOSTS), facts, services.clone())?;
-    follow_placement(&actors, network.firewall.clone(), services);
+    names::keep(&settings.run.join(HOSTS), facts)?;
+    follow_placement(&actors, network.firewall.clone());
     let user_of = |service: &str| {
         roster.plans.iter().find(|plan| plan.name == service).map(|plan| platform.service_user(plan.uid))
     };
@@ -183,15 +182,13 @@ pub async fn run_on(
 }
 
 /// Keeps the packet filter and the gateway's directory in line with the profiles and their placement.
-fn follow_placement(actors: &ActorParts, firewall: Firewall, services: Vec<String>) {
+fn follow_placement(actors: &ActorParts, firewall: Firewall) {
     let (facts, file) =
         (&actors.registry.facts, actors.run.join(GATEWAY_SOCKET).with_file_name(DIRECTORY_FILE));
-    let (known, listed) = (facts.clone(), services.clone());
-    facts.tasks().forever("directory", move || directory::keep(file.clone(), known.clone(), listed.clone()));
     let known = facts.clone();
-    facts
-        .tasks()
-        .until_done("firewall", move || firewall.clone().follow_profiles(known.clone(), services.clone()));
+    facts.tasks().forever("directory", move || directory::keep(file.clone(), known.clone()));
+    let known = facts.clone();
+    facts.tasks().until_done("firewall", move || firewall.clone().follow(known.clone(), |_| true));
 }
 
 /// Sets up finalizing, and starts the secrets and statements actors.

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use orama_config::settings::declarations;
 use orama_config::settings::homes::Home;
 use orama_policy::Policy;
 use orama_sandbox::{Archive, DataCopies, Move};
@@ -40,21 +41,25 @@ const MEASURE_ONE_IN: u32 = 100;
 /// What an abandoned move has copied is deleted after this time.
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// Holds every service with unshared data, and starts the loops that release it. Call it once the settings actor has
-/// registered the profiles, and before the boot actor starts.
+/// Holds every service with unshared data, also a later one, and starts the loops that release it. Call it before the
+/// boot actor starts.
 pub fn start(facts: &Facts, volume_root: &Path) {
     let (tasks, known, root) = (facts.tasks(), facts.clone(), volume_root.to_owned());
     tasks.forever("stamps", async move || witness::keep(&known, &root).await);
-    if unshared(facts).is_empty() {
-        return;
-    }
     facts.publish_copies(PUBLISHER, Copies::default());
     let (known, root) = (facts.clone(), volume_root.to_owned());
-    tasks.forever("homes", async move || follow(&known, &root).await);
+    tasks.forever("homes", async move || follow(once_needed(&known).await, &root).await);
     let known = facts.clone();
-    tasks.forever("disk-counter", async move || counter::run(&known).await);
+    tasks.forever("disk-counter", async move || counter::run(once_needed(&known).await).await);
     let known = facts.clone();
-    tasks.forever("data-sizes", async move || measure(&known).await);
+    tasks.forever("data-sizes", async move || measure(once_needed(&known).await).await);
+}
+
+/// Waits until the node has a service with unshared data.
+async fn once_needed(facts: &Facts) -> &Facts {
+    let mut profiles = facts.watch_profiles();
+    while unshared(facts).is_empty() && profiles.changed().await.is_ok() {}
+    facts
 }
 
 /// Returns the folder in which a move of the service is staged.
@@ -179,14 +184,18 @@ async fn load(facts: &Facts, volume_root: &Path) -> Result<(), String> {
     if facts.copies().counter_at_boot.is_some() {
         return Ok(());
     }
-    let (root, policies) = (volume_root.to_owned(), unshared(facts));
+    let (root, known) = (volume_root.to_owned(), facts.clone());
     let (stored, missing) = blocking(move || {
         let stored = FILE.read(&root).map_err(io::Error::other)?.unwrap_or_default();
-        let lacks = |policy: &Arc<Policy>| {
-            let (folder, data) = (stored.services.get(&policy.name)?, folder_of(policy));
-            (!data.exists() || folder.missing.as_ref() == Some(&data)).then(|| (policy.name.clone(), data))
+        let lacks = |(name, folder): (&String, &Folder)| {
+            let data = match known.policy(name) {
+                Some(policy) => Some(policy).filter(|it| it.has_unshared_data()).map(|it| folder_of(&it))?,
+                // Its declaration may arrive later in this boot.
+                None => declarations::data_folder(name),
+            };
+            (!data.exists() || folder.missing.as_ref() == Some(&data)).then(|| (name.clone(), data))
         };
-        let missing = BTreeMap::from_iter(policies.iter().filter_map(lacks));
+        let missing = BTreeMap::from_iter(stored.services.iter().filter_map(lacks));
         Ok((stored, missing))
     })
     .await?;
@@ -210,6 +219,7 @@ async fn load(facts: &Facts, volume_root: &Path) -> Result<(), String> {
 /// Returns if the file cannot be read, so that the supervisor starts it again.
 async fn follow(facts: &Facts, volume_root: &Path) {
     let (mut node, mut profiles, mut held_since) = (facts.watch(), facts.watch_profiles(), BTreeMap::new());
+    let mut declared = Vec::new();
     while node.wait_for(|node| node.volume_ready).await.is_ok() {
         if let Err(why) = load(facts, volume_root).await {
             // The boot does not wait for this hold.
@@ -220,6 +230,7 @@ async fn follow(facts: &Facts, volume_root: &Path) {
             return facts.set_alarm(UNREADABLE_ALARM, &text);
         }
         facts.clear_alarm(UNREADABLE_ALARM);
+        forget_removed(facts, &mut declared).await;
         let mut pause = LOOK_EVERY;
         for policy in unshared(facts) {
             let followed = follow_home(facts, volume_root, &policy).await;
@@ -227,6 +238,23 @@ async fn follow(facts: &Facts, volume_root: &Path) {
             report(facts, &policy.name, followed.err(), &mut held_since);
         }
         let _ = tokio::time::timeout(pause, profiles.changed()).await;
+    }
+}
+
+/// Forgets the folders of the services that the owner has removed since the last call, so that a later service with the
+/// same name is not held for their data. If the node fails first, that service needs `orama service accept`.
+async fn forget_removed(facts: &Facts, declared: &mut Vec<String>) {
+    let now =
+        unshared(facts).into_iter().map(|it| it.name.clone()).filter(|it| facts.is_declared(it)).collect();
+    for name in std::mem::replace(declared, now).iter().filter(|name| facts.policy(name).is_none()) {
+        let forget = |copies: &mut Copies| {
+            copies.stored.services.remove(name);
+            copies.missing.remove(name);
+            copies.chosen.remove(name);
+        };
+        if let Err(why) = edit(facts, forget).await {
+            tracing::warn!(service = name, "cannot forget the folder of a removed service: {why}");
+        }
     }
 }
 

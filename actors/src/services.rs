@@ -1,6 +1,6 @@
-//! The services actor manages all services together. It starts them in dependency order, stops them in
-//! reverse, forwards commands to each service's own actor, and reports rejected profiles. It spawns no
-//! process itself.
+//! The services actor manages all services together. It keeps one actor for each service on the node's list,
+//! starts them in dependency order, stops them in reverse, forwards commands to them, and reports rejected
+//! profiles. It spawns no process itself.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,15 +23,18 @@ use crate::lifecycle::machine::{Event, Phase};
 use crate::ports::Console;
 use crate::service::launch::LaunchThread;
 use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan, log};
-use crate::supervise::{GaveUp, INTENSITY, Link, Outlet, RestartBook, supervise};
+use crate::supervise::{GaveUp, Link, Outlet, RestartBook};
 
 mod aside;
 pub mod order;
 mod stop;
+mod supervised;
 
 pub use aside::follow_data_commands;
-use order::Node;
 pub(crate) use stop::{drain, stop_all};
+pub use supervised::Supervised;
+#[cfg(test)]
+pub(crate) use supervised::Table;
 
 crate::facts::claim_publisher!(Services);
 
@@ -65,9 +68,8 @@ pub struct Links {
 
 pub struct ServicesActor {
     to: Links,
-    roster: Arc<Roster>,
+    services: Supervised,
     launch: LaunchThread,
-    links: ServiceLinks,
     /// The progress of starting all services, or `None` if no start is under way.
     starting: Option<Starting>,
     /// The number of `StartAll` messages so far. A `StopAll` that is under way is cancelled when it changes.
@@ -178,7 +180,8 @@ pub enum TailError {
     Read { name: String, source: std::io::Error },
 }
 
-/// Starts one supervised actor per service and returns the links to them.
+/// Starts one supervised actor per service and returns the links to them. Unlike with [`Supervised`], no service can
+/// be added later.
 pub fn supervise_services(
     restarts: &RestartBook,
     links: impl Into<service::Links>,
@@ -187,57 +190,64 @@ pub fn supervise_services(
     console: &Arc<dyn Console>,
     escalate: impl Fn(GaveUp) + Clone + 'static,
 ) -> ServiceLinks {
-    let of_service = links.into();
-    let links = roster.plans.iter().map(|plan| {
-        let link = Link::default();
-        let (plan, links, launch) = (Arc::clone(plan), of_service.clone(), launch.clone());
-        let (console, name) = (Arc::clone(console), plan.name.clone());
-        supervise(format!("service-{name}"), &link, restarts, INTENSITY, escalate.clone(), move |_| {
-            ServiceActor::new(Arc::clone(&plan), links.clone(), launch.clone(), Arc::clone(&console))
-        });
-        (name, link)
-    });
-    let links: ServiceLinks = Arc::new(links.collect());
-    stop::offer_direct_stop(roster, &links, &of_service.facts);
-    links
+    let entries = Supervised::start(restarts, links, roster, launch, console, escalate).table.entries();
+    Arc::new(entries.into_iter().map(|entry| (entry.plan.name.clone(), entry.link)).collect())
 }
 
-impl Roster {
-    fn order(&self) -> Vec<Node> {
-        let node = |plan: &Arc<ServicePlan>| Node { name: plan.name.clone(), after: plan.after.clone() };
-        self.plans.iter().map(node).collect()
-    }
-
-    /// Returns whether a new node knows too little to start the service. Its first peer list tells it whether to
-    /// join a Raft group. The gateway sends that list after the settings, which may place the service elsewhere.
-    fn waits(&self, name: &str, facts: &Facts) -> bool {
-        let node = facts.node();
-        let awaits_list = !node.listed && node.identity.is_some_and(|identity| identity.first == Some(false));
-        let joins = self.plans.iter().any(|plan| plan.joins && plan.name == name);
-        let may_be_elsewhere =
-            !Placement::ON_EVERY_NODE.contains(&name) && !facts.assignment_of(name).is_pinned;
-        let is_placement_old = || {
-            let settings = facts.statements().statement(Document::KIND);
-            // Settings that cannot be read are never applied.
-            settings.is_some_and(|it| it.sequence > facts.placement_revision() && Document::of(&it).is_ok())
-        };
-        (awaits_list && (joins || may_be_elsewhere)) || (may_be_elsewhere && is_placement_old())
-    }
+/// Returns whether a new node knows too little to start the service. Its first peer list tells it whether to
+/// join a Raft group. The gateway sends that list after the settings, which may place the service elsewhere.
+fn waits(plan: &ServicePlan, facts: &Facts) -> bool {
+    let (name, node) = (plan.name.as_str(), facts.node());
+    let awaits_list = !node.listed && node.identity.is_some_and(|identity| identity.first == Some(false));
+    let may_be_elsewhere = !Placement::ON_EVERY_NODE.contains(&name) && !facts.assignment_of(name).is_pinned;
+    let is_placement_old = || {
+        let settings = facts.statements().statement(Document::KIND);
+        // Settings that cannot be read are never applied.
+        settings.is_some_and(|it| it.sequence > facts.placement_revision() && Document::of(&it).is_ok())
+    };
+    (awaits_list && (plan.joins || may_be_elsewhere)) || (may_be_elsewhere && is_placement_old())
 }
 
 impl ServicesActor {
     /// `links` must come from [`supervise_services`] with the same roster.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn new(to: impl Into<Links>, roster: Arc<Roster>, launch: LaunchThread, links: ServiceLinks) -> Self {
+        Self::of(to, Supervised::fixed(&roster, &links), launch)
+    }
+
+    pub fn of(to: impl Into<Links>, services: Supervised, launch: LaunchThread) -> Self {
         let (starts, barred) = Default::default();
-        Self { to: to.into(), roster, launch, links, starting: None, starts, barred }
+        Self { to: to.into(), services, launch, starting: None, starts, barred }
+    }
+
+    /// Returns whether `StartAll` is about to start all services in order.
+    fn is_early(&self) -> bool {
+        self.starts.get() == 0 && self.to.facts.node().phase == Phase::StartingServices
+    }
+
+    /// Gives each newly declared service its actor. Unless all services are being started, it also starts that service.
+    fn follow_list(&mut self) {
+        for name in self.services.follow_list(&self.to.facts) {
+            self.barred.borrow_mut().remove(&name);
+            self.start_late(&name);
+        }
+    }
+
+    /// Starts a service that could not start with the others.
+    fn start_late(&mut self, name: &str) {
+        let is_early = self.is_early();
+        match &mut self.starting {
+            Some(starting) => _ = (starting.requested.remove(name), starting.acknowledged.remove(name)),
+            None if is_early => {}
+            None => _ = self.startable(name).map(|link| link.tell(service::Start)),
+        }
     }
 
     /// Stops the services with unshared data that may no longer run, and starts those that now may.
     fn follow_holds(&mut self) {
-        let facts = &self.to.facts;
-        // `StartAll` is about to start them in order.
-        let is_early = self.starts.get() == 0 && facts.node().phase == Phase::StartingServices;
-        for (name, link) in self.links.iter() {
+        let facts = self.to.facts.clone();
+        for entry in self.services.table.entries() {
+            let name = &entry.plan.name;
             if !facts.policy(name).is_some_and(|policy| policy.has_unshared_data()) {
                 continue;
             }
@@ -245,16 +255,10 @@ impl ServicesActor {
                 self.barred.borrow_mut().insert(name.clone());
                 // A service that waits for the boot's check is not counted as stopped on purpose.
                 if facts.held_by(name) != Some(Hold::Checking) || facts.run(name).is_some() {
-                    let _ = link.tell(service::Stop { why: "its data is not current here".into() });
+                    let _ = entry.link.tell(service::Stop { why: "its data is not current here".into() });
                 }
-            } else if self.barred.borrow_mut().remove(name) {
-                match &mut self.starting {
-                    Some(starting) => {
-                        _ = (starting.requested.remove(name), starting.acknowledged.remove(name))
-                    }
-                    None if is_early => {}
-                    None => _ = self.startable(name).map(|link| link.tell(service::Start)),
-                }
+            } else if self.barred.get_mut().remove(name) {
+                self.start_late(name);
             }
         }
     }
@@ -262,7 +266,7 @@ impl ServicesActor {
     /// Starts every service whose dependencies have settled, and notifies the boot actor once all have been
     /// spawned or have failed.
     fn advance(&mut self, context: &mut Context<Self>) {
-        let mut order = self.roster.order();
+        let mut order = self.services.table.order();
         let facts = &self.to.facts;
         order.retain(|node| facts.may_run(&node.name) || facts.held_by(&node.name) == Some(Hold::Checking));
         let Some(Starting { requested, acknowledged }) = &mut self.starting else { return };
@@ -292,10 +296,10 @@ impl ServicesActor {
             gateway.for_each(|gateway| gateway.after.retain(|name| name != REGISTRY));
         }
         for name in order::may_start(&order, requested, &settled) {
-            if self.roster.waits(&name, facts) || !facts.may_run(&name) {
+            let Some(supervised::Entry { plan, link, .. }) = self.services.table.get(&name) else { continue };
+            if waits(&plan, facts) || !facts.may_run(&name) {
                 continue;
             }
-            let Some(link) = self.links.get(&name).cloned() else { continue };
             requested.insert(name.clone());
             let start = async move { link.ask(service::Start).await.is_ok() };
             context.spawn(
@@ -326,17 +330,17 @@ impl ServicesActor {
     }
 
     fn start_early(&self) {
-        let Some(link) = self.links.get(EARLY_SERVICE) else { return };
-        if link.tell(service::Start).is_err() {
+        let Some(entry) = self.services.table.get(EARLY_SERVICE) else { return };
+        if entry.link.tell(service::Start).is_err() {
             tracing::warn!("cannot start {EARLY_SERVICE} before the unlock: its supervisor is restarting");
         }
     }
 
     fn link(&self, name: &str) -> Result<Link<ServiceActor>, OrderError> {
-        if let Some(refused) = self.roster.refused.iter().find(|refused| refused.name == name) {
+        if let Some(refused) = self.services.refused.iter().find(|refused| refused.name == name) {
             return Err(OrderError::Refused { name: name.into(), reason: refused.reason.clone() });
         }
-        self.links.get(name).cloned().ok_or_else(|| OrderError::Unknown(name.into()))
+        self.services.table.get(name).map(|entry| entry.link).ok_or_else(|| OrderError::Unknown(name.into()))
     }
 
     /// Returns the link to a service if it may start now. Only the guardian may start before the volume is
@@ -363,7 +367,7 @@ impl Actor for ServicesActor {
     type Context = Context<Self>;
 
     fn started(&mut self, context: &mut Self::Context) {
-        for refused in &self.roster.refused {
+        for refused in &self.services.refused {
             let status = ServiceStatus {
                 state: ServiceState::Refused,
                 healthy: false,
@@ -387,6 +391,7 @@ impl Actor for ServicesActor {
         context.add_message_stream(unfold(self.to.facts.watch_profiles(), async |mut profiles| {
             profiles.changed().await.ok().map(|()| (PlacementChanged, profiles))
         }));
+        self.follow_list();
         self.follow_holds();
         // If a panic restarted this actor halfway through a start, it resumes that. Once the start is over,
         // a service that is down may have been stopped on purpose, and is left alone.
@@ -417,7 +422,7 @@ impl Handler<StartAll> for ServicesActor {
             tracing::error!("cannot start services: the volume is not ready");
             return;
         }
-        if self.links.contains_key(EARLY_SERVICE) {
+        if self.services.table.get(EARLY_SERVICE).is_some() {
             // Writing a line moves the guardian's early log to the volume, whose log still ends with the
             // previous boot.
             let logs = self.launch.logs().clone();
@@ -427,6 +432,7 @@ impl Handler<StartAll> for ServicesActor {
         }
         self.starts.set(self.starts.get().wrapping_add(1));
         self.starting = Some(Starting::default());
+        self.follow_list();
         self.advance(context);
     }
 }
@@ -435,6 +441,7 @@ impl Handler<ServiceChanged> for ServicesActor {
     type Result = ();
 
     fn handle(&mut self, _: ServiceChanged, context: &mut Self::Context) {
+        self.follow_list();
         self.advance(context);
     }
 }
@@ -443,6 +450,7 @@ impl Handler<PlacementChanged> for ServicesActor {
     type Result = ();
 
     fn handle(&mut self, _: PlacementChanged, context: &mut Self::Context) {
+        self.follow_list();
         self.follow_holds();
         self.advance(context);
     }
@@ -455,13 +463,12 @@ impl Handler<StopAll> for ServicesActor {
         self.starting = None;
         // The boot actor ignores this event during a shutdown.
         let _ = self.to.boot.tell(BootEvent(Event::ServicesStopped { why: message.why.clone() }));
-        let (roster, links, facts) =
-            (Arc::clone(&self.roster), Arc::clone(&self.links), self.to.facts.clone());
+        let (table, facts) = (self.services.table.clone(), self.to.facts.clone());
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
         let stop = async move {
             let is_cancelled = || starts.get() != before;
             let _draining = drain(&facts, is_cancelled).await;
-            stop_all(&roster, &links, &facts, &message.why, is_cancelled).await;
+            stop_all(&table, &facts, &message.why, is_cancelled).await;
         };
         let going_down = self.to.facts.going_down();
         Box::pin(stop.into_actor(self).map(|(), _, _| drop(going_down)))
@@ -529,8 +536,8 @@ impl Handler<TailLog> for ServicesActor {
     type Result = ResponseActFuture<Self, Result<String, TailError>>;
 
     fn handle(&mut self, message: TailLog, _: &mut Self::Context) -> Self::Result {
-        let known = self.links.contains_key(&message.name)
-            || self.roster.refused.iter().any(|refused| refused.name == message.name);
+        let known = self.services.table.get(&message.name).is_some()
+            || self.services.refused.iter().any(|refused| refused.name == message.name);
         let ready = self.to.facts.node().volume_ready;
         let path = self.launch.logs().path_of(&message.name);
         let lines = message.lines.min(LOG_LINES_MAX);

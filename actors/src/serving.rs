@@ -10,6 +10,7 @@ mod inventory;
 mod machine;
 mod view;
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -22,6 +23,7 @@ pub use self::inventory::own_data;
 use self::machine::Replies;
 use self::view::View;
 use crate::facts::Facts;
+use crate::facts::list::Standing;
 use crate::facts::placement::ServingNodes;
 use crate::state_file::StateFile;
 use crate::{describe, peers};
@@ -43,17 +45,22 @@ const SETTINGS_LIMIT: Duration = Duration::from_secs(60);
 /// Closes every service with unshared data to connections, and starts the loop that opens each on one node.
 /// Call it once the settings actor has registered the profiles, and before anything reads [`Facts::serves`].
 pub fn start(facts: &Facts, volume_root: &Path) {
-    let bound = view::bound_services(facts);
-    facts.publish_serving(PUBLISHER, bound.iter().map(|service| (service.clone(), None)).collect());
-    if bound.is_empty() {
-        return facts.publish_serving_record(PUBLISHER, ServingNodes::default());
-    }
+    let closed = view::bound_services(facts).into_iter().map(|service| (service, None));
+    facts.publish_serving(PUBLISHER, closed.collect(), BTreeSet::new());
     let (known, root) = (facts.clone(), volume_root.to_owned());
-    facts.tasks().forever("serving", async move || follow(&known, &root, &bound).await);
+    facts.tasks().forever("serving", async move || follow(&known, &root).await);
+}
+
+fn publish_destinations(facts: &Facts, record: &ServingNodes, view: &View) {
+    facts.publish_serving(
+        PUBLISHER,
+        machine::destinations(record, view),
+        view.services.keys().cloned().collect(),
+    );
 }
 
 /// Returns if the file cannot be read, so that the supervisor starts it again.
-async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
+async fn follow(facts: &Facts, volume_root: &Path) {
     let (mut node, mut profiles) = (facts.watch(), facts.watch_profiles());
     let (mut machines, mut statements) = (facts.watch_machines(), facts.statements().changes());
     if node.wait_for(|node| node.volume_ready).await.is_err() {
@@ -64,24 +71,27 @@ async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
     // After a restart of this loop, the published record may be newer than a file that could not be written.
     let mut record = facts.serving_record().unwrap_or_else(|| stored.clone());
     facts.publish_serving_record(PUBLISHER, record.clone());
-    wait_for_settings(facts, bound).await;
+    while view::bound_services(facts).is_empty() && profiles.changed().await.is_ok() {}
+    wait_for_settings(facts).await;
     let (mut unknown_since, mut pause) = (None, FIRST_PAUSE);
     loop {
         let mut is_settled = true;
-        if let Some(view) = View::of(facts, bound) {
+        if let Some(view) = View::of(facts) {
             let mut decided = machine::decide(&record, &view, &Replies::default());
             if decided.is_none() {
-                facts.publish_serving(PUBLISHER, machine::destinations(&record, &view));
+                publish_destinations(facts, &record, &view);
                 decided = decide_with_peers(&record, &view, record_of).await;
             }
             is_settled = decided.is_some();
             record = decided.unwrap_or(record);
             unknown_since = (!is_settled).then(|| unknown_since.unwrap_or_else(orama_runtime::now));
             facts.publish_serving_record(PUBLISHER, record.clone());
-            facts.publish_serving(PUBLISHER, machine::destinations(&record, &view));
+            publish_destinations(facts, &record, &view);
             let is_overdue = unknown_since.is_some_and(|it| orama_runtime::elapsed(it) > SETTINGS_LIMIT);
-            for service in bound {
-                let text = alarms::text(service, &record, &view, is_overdue);
+            for service in view.services.keys() {
+                // No placement would help a service that is refused or removed.
+                let may_run = facts.standing(service).is_some_and(Standing::may_run);
+                let text = alarms::text(service, &record, &view, is_overdue).filter(|_| may_run);
                 facts.report_alarm(&format!("copies-{service}"), text);
             }
         }
@@ -109,10 +119,10 @@ async fn follow(facts: &Facts, volume_root: &Path, bound: &[String]) {
 }
 
 /// Waits while a witness has later settings. While this node was off, the owner may have chosen another copy.
-async fn wait_for_settings(facts: &Facts, bound: &[String]) {
+async fn wait_for_settings(facts: &Facts) {
     let _or_shutdown = facts.watch().wait_for(|node| view::knows_members(facts, node)).await.map(drop);
     let began = orama_runtime::now();
-    while let Some(view) = View::of(facts, bound)
+    while let Some(view) = View::of(facts)
         && orama_runtime::elapsed(began) < SETTINGS_LIMIT
         && ask(&view.witnesses, record_of).await.iter().any(|(reply, _)| reply.revision > view.revision)
     {

@@ -1,5 +1,5 @@
-//! SettingsActor: keeps the node at the owner's settings. It publishes them, starts and stops services as
-//! `placement` says, hands a new network or profile to the trials actor, and stores and reports the outcomes.
+//! SettingsActor: keeps the node at the owner's settings. It publishes them, owns the list of services, starts
+//! and stops these as `placement` says, hands a new network or profile to the trials actor, and stores and reports the outcomes.
 //! `machine` makes the decisions. Its state is kept outside the actor and replaced only after a complete
 //! step, so a panic loses no outcome.
 
@@ -7,11 +7,13 @@ mod change;
 mod keeper;
 mod kept;
 mod latest;
+mod list;
 mod machine;
 mod placement;
 mod profile;
 mod store;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -20,9 +22,11 @@ use std::time::Duration;
 use actix::{Actor, ActorFutureExt, AsyncContext, AtomicResponse, Context, Handler, Message, WrapFuture};
 use futures_util::stream::{Stream, StreamExt as _, unfold};
 use orama_config::network::UplinkConfig;
+use orama_config::settings::declarations;
 use orama_protocol::agent::ServiceState;
 use orama_protocol::peers::is_heard;
 use orama_protocol::profiles::ProfileChange;
+use orama_protocol::trials::Trial;
 use tokio::sync::watch;
 
 pub(crate) use self::change::{Change, Changes, Kind, Outcome, Run, Runs};
@@ -31,12 +35,13 @@ use self::keeper::NetworkReport;
 pub use self::kept::Seeded;
 use self::latest::Latest;
 use self::machine::Machine;
-use self::placement::Release;
+use self::placement::Placer;
 pub use self::placement::Shipped;
 use self::profile::{Profile, ProfileReport};
 use self::store::{Files, KEPT_FILE, profile_file};
 use crate::describe;
 use crate::facts::Facts;
+use crate::facts::list::Standing;
 use crate::lifecycle::Load;
 use crate::lifecycle::machine::Phase;
 use crate::ports::{BootPartition, Console, Uplink};
@@ -49,8 +54,9 @@ crate::facts::claim_publisher!(Settings);
 /// A locked node that hears no peer for this multiple of the trial limit switches to its alternative network.
 const LOCKED_LIMITS: u32 = 5;
 const RETRY: Duration = Duration::from_secs(60);
-/// The interval at which a promoted node checks whether it has received the cluster secret.
-const PROMOTION_POLL: Duration = Duration::from_secs(1);
+/// The interval at which a promoted node checks whether it has received the cluster secret, and at which a removed
+/// service is checked for having ended.
+const POLL: Duration = Duration::from_secs(1);
 
 /// Applies the latest settings and the outcomes of trials. The reply comes once they are stored and reported.
 #[derive(Clone, Message)]
@@ -89,13 +95,12 @@ pub struct Setup {
 #[derive(Clone)]
 pub(crate) struct State {
     machine: Arc<Mutex<Machine>>,
-    release: Arc<Release>,
     files: Arc<Files>,
 }
 
 pub struct SettingsActor {
     setup: Rc<Setup>,
-    /// Whether a timer is set to retry a write. `is_polling` is the same for [`PROMOTION_POLL`].
+    /// Whether a timer is set to retry a write. `is_polling` is the same for [`POLL`].
     is_retrying: bool,
     is_polling: bool,
 }
@@ -108,13 +113,33 @@ impl State {
                 keeper.load(self.files.load(KEPT_FILE));
                 facts.publish_settings(PUBLISHER, keeper.resolve(&latest, &node_id));
             }
-            for profile in &mut machine.profiles {
+            for profile in machine.profiles.iter_mut().filter(|it| it.standing == Standing::Shipped) {
                 profile.load(self.files.load(&profile_file(profile.name())));
                 profile.take_first_credentials(&latest);
                 facts.publish_stored_profile(PUBLISHER, profile.active.clone());
             }
         });
-        self.release.publish(facts, &latest);
+        self.follow_declarations(facts, &latest, &Runs::new()).publish(facts, &latest);
+    }
+
+    /// Publishes the list of services if it has changed, and returns those that the settings place.
+    fn follow_declarations(&self, facts: &Facts, latest: &Latest, runs: &Runs) -> Placer {
+        let stored = |name: &str| self.files.load(&profile_file(name));
+        let has_ended =
+            |name: &str| facts.is_at_rest(name) && !runs.contains_key(&Trial::Profile(name.into()));
+        self.step(|machine| {
+            let unlisted = machine.unlisted.clone();
+            if machine.follow_declarations(latest, stored, has_ended) {
+                facts.publish_list(PUBLISHER, machine.profiles.iter().map(Profile::listed).collect());
+            }
+            for name in unlisted.keys().chain(machine.unlisted.keys()) {
+                let text =
+                    machine.unlisted.get(name).map(|why| format!("{why}; run `orama service remove {name}`"));
+                facts.report_alarm(&declarations::unlisted_alarm(name), text);
+            }
+            let placed = machine.profiles.iter().filter(|profile| profile.standing.may_run());
+            Placer::new(placed.map(|profile| &profile.shipped), self.files.root())
+        })
     }
 
     fn step<T>(&self, step: impl FnOnce(&mut Machine) -> T) -> T {
@@ -181,14 +206,13 @@ impl Setup {
         shipped: &[Shipped],
         volume_root: &Path,
     ) -> Self {
-        let release = Release::new(shipped, volume_root);
-        let profiles = shipped.iter().map(|shipped| {
-            let profile = Profile::new(shipped.clone(), release.pinned[&shipped.policy.name].clone());
-            facts.add_profile(PUBLISHER, Arc::clone(&shipped.release), profile.active.clone());
-            profile
-        });
-        let machine = Arc::new(Mutex::new(Machine { keeper, profiles: profiles.collect() }));
-        let state = State { machine, release: Arc::new(release), files: Arc::new(Files::new(volume_root)) };
+        let pinned = Placer::new(shipped.iter(), volume_root).pinned;
+        let profile = |shipped: &Shipped| Profile::new(shipped.clone(), pinned[&shipped.policy.name].clone());
+        let profiles = Vec::from_iter(shipped.iter().map(profile));
+        facts.publish_list(PUBLISHER, profiles.iter().map(Profile::listed).collect());
+        let machine =
+            Arc::new(Mutex::new(Machine { keeper, profiles, listed_for: 0, unlisted: BTreeMap::new() }));
+        let state = State { machine, files: Arc::new(Files::new(volume_root)) };
         let (facts, services, (changes, runs)) = (facts.clone(), services.clone(), Default::default());
         Self { facts, services, partition: None, network: None, retry: RETRY, changes, runs, state }
     }
@@ -335,14 +359,25 @@ impl Handler<Place> for SettingsActor {
     type Result = ();
 
     fn handle(&mut self, _: Place, context: &mut Self::Context) {
-        let Setup { facts, services, state, .. } = &*self.setup;
-        if facts.node().volume_ready && !state.release.apply(facts, services, &inputs(facts).0) {
-            facts.raise_alarm("cannot start or stop a service as the settings say; reboot this node");
+        let Setup { facts, services, state, runs, .. } = &*self.setup;
+        if facts.node().volume_ready {
+            let latest = inputs(facts).0;
+            let placer = state.follow_declarations(facts, &latest, &runs.borrow());
+            if !placer.apply(facts, services, &latest) {
+                facts.raise_alarm("cannot start or stop a service as the settings say; reboot this node");
+            }
         }
-        if placement::awaits_secret(facts) && !std::mem::replace(&mut self.is_polling, true) {
-            context.run_later(PROMOTION_POLL, |actor, context| {
+        let has_leaving = lock(&state.machine).has_leaving();
+        if (has_leaving || placement::awaits_secret(facts)) && !std::mem::replace(&mut self.is_polling, true)
+        {
+            context.run_later(POLL, move |actor, context| {
                 actor.is_polling = false;
-                context.notify(Place);
+                // Another service may take the place of one that has left, and only `Reconcile` reports on it.
+                if has_leaving || lock(&actor.setup.state.machine).has_leaving() {
+                    context.notify(Reconcile);
+                } else {
+                    context.notify(Place);
+                }
             });
         }
     }

@@ -122,7 +122,7 @@ impl Selection {
         mut take: impl FnMut(&str, Result<Retained, TailError>, usize) -> usize,
     ) -> Result<(), TailError> {
         let mut names: BTreeSet<String> = self.node.registry.facts.services().into_keys().collect();
-        names.extend(self.sources.services().chain([AGENT]).map(str::to_owned));
+        names.extend(self.sources.services().chain([AGENT.to_owned()]));
         if let Some(name) = &self.service {
             let name = names.get(name).ok_or_else(|| TailError::Unknown(name.clone()))?;
             take(name, Ok(self.read(name)?), BUDGET_BYTES);

@@ -18,7 +18,7 @@ use orama_actors::ports::{Console, Launcher, Mesh, Power};
 use orama_actors::registry::ActorRegistry;
 use orama_actors::seed::Ownership;
 use orama_actors::service::launch::LaunchThread;
-use orama_actors::services::{Roster, ServicesActor, supervise_services};
+use orama_actors::services::{Roster, ServicesActor, Supervised};
 use orama_actors::socket::AgentSocket;
 use orama_actors::supervise::{GaveUp, INTENSITY, Link, Outlet, supervise};
 use orama_actors::unlock::{UnlockActor, UnlockSettings};
@@ -112,7 +112,7 @@ impl ActorParts {
         let launch = LaunchThread::start_with(launcher, logs)?;
         registry.facts.tasks().add(launch.task());
         registry.facts.refusals().open(policies, launch.logs().clone());
-        let links = supervise_services(
+        let services = Supervised::start(
             &registry.restarts,
             registry.clone(),
             roster,
@@ -120,9 +120,8 @@ impl ActorParts {
             &self.console,
             self.escalate(),
         );
-        let roster = Arc::new(Roster { plans: roster.plans.clone(), refused: roster.refused.clone() });
         self.start("services", &registry.services, move |it| {
-            ServicesActor::new(it.registry, Arc::clone(&roster), launch.clone(), Arc::clone(&links))
+            ServicesActor::of(it.registry, services.clone(), launch.clone())
         });
         Ok(common)
     }

@@ -20,7 +20,7 @@ use crate::ports::{Exit, LaunchFailure, Launcher, Usage};
 use crate::registry::Registry;
 use crate::services::{
     OrderError, RefusedService, RestartService, Roster, ServicesActor, StartAll, StopAll, StopService,
-    TailError, TailLog, supervise_services,
+    Supervised, TailError, TailLog,
 };
 use crate::supervise::{INTENSITY, lock, supervise};
 
@@ -207,11 +207,11 @@ fn house_with(
     let launch = LaunchThread::start_with(launcher, places).unwrap();
     registry.facts.refusals().open(&[], launch.logs().clone());
     let refused = vec![RefusedService { name: "coredns".into(), reason: "line 3: no such key".into() }];
-    let roster = Arc::new(Roster { plans: plans.into_iter().map(Arc::new).collect(), refused });
+    let roster = Roster { plans: plans.into_iter().map(Arc::new).collect(), refused };
     let console = Arc::new(Breaking::default());
     let screen: Arc<dyn Console> = console.clone();
-    let links =
-        supervise_services(&registry.restarts, registry.clone(), &roster, &launch, &screen, |gave_up| {
+    let services =
+        Supervised::start(&registry.restarts, registry.clone(), &roster, &launch, &screen, |gave_up| {
             panic!("{gave_up}")
         });
     let owned = registry.clone();
@@ -221,7 +221,7 @@ fn house_with(
         &registry.restarts,
         INTENSITY,
         |_| (),
-        move |_| ServicesActor::new(owned.clone(), roster.clone(), launch.clone(), links.clone()),
+        move |_| ServicesActor::of(owned.clone(), services.clone(), launch.clone()),
     );
     House { registry, console, walls, logs }
 }
@@ -520,5 +520,7 @@ mod health;
 #[path = "life_tests.rs"]
 mod life;
 
+#[path = "declared_tests.rs"]
+mod declared;
 #[path = "revision_tests.rs"]
 mod revisions;

@@ -18,9 +18,9 @@ use crate::logs::Logs;
 use crate::logs::output::{Output, pump};
 use crate::ports::{Child, LaunchFailure, Launcher};
 
-/// The capacity of the request queue. Each service has at most one spawn pending, and an image has about a
-/// dozen services.
-const QUEUE: usize = 64;
+/// The capacity of the request queue. Each service has at most one spawn pending. An image has about a dozen
+/// services, and the owner can declare 64 more.
+const QUEUE: usize = 128;
 /// The interval at which changed quotas are applied and the file system is checked for damage.
 const TEND_EVERY: Duration = Duration::from_secs(5);
 

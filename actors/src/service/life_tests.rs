@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
+use crate::facts::list::{Listed, Standing};
 use crate::facts::publisher::Publisher;
 use crate::run::Run;
 
@@ -254,7 +255,8 @@ async fn services_whose_actors_have_given_up_are_stopped_in_order_with_their_gra
         roster.plans.push(Arc::new(plan(name, after)));
     }
     let gone = roster.plans.iter().map(|plan| (plan.name.clone(), crate::supervise::Link::default()));
-    crate::services::stop_all(&roster, &Arc::new(gone.collect()), &facts, "a reboot", || false).await;
+    let table = crate::services::Table::of(&roster, &Arc::new(gone.collect()));
+    crate::services::stop_all(&table, &facts, "a reboot", || false).await;
 
     let [database, application] = [0, 1].map(|index| Arc::clone(&lock(&graph.latest)[&index]));
     let killed = lock(&application.killed).unwrap();
@@ -277,7 +279,8 @@ async fn a_job_that_runs_again_after_a_failure_holds_up_no_service_and_reports_i
     let release =
         serde_json::json!({ "service": "job-0", "text": text, "sets": {}, "signers": [], "threshold": 0 });
     let active = crate::facts::Active { policy, revision: None, credentials: Default::default() };
-    facts.add_profile(Publisher::for_test(), Arc::new(serde_json::from_value(release).unwrap()), active);
+    let (release, standing) = (Arc::new(serde_json::from_value(release).unwrap()), Standing::Shipped);
+    facts.publish_list(Publisher::for_test(), vec![Listed { release, active, standing }]);
     house.start().await;
     house.running("job-0").await;
     house.running("1").await;

@@ -34,7 +34,8 @@ use crate::supervise::lock;
 type Success = Arc<OnceLock<bool>>;
 
 pub struct SandboxLauncher {
-    policies: BTreeMap<String, Arc<Policy>>,
+    /// The profiles to use if no settings actor lists them.
+    shipped: Vec<Arc<Policy>>,
     facts: Facts,
     watcher: Watcher,
     limits: Mutex<Limits>,
@@ -53,14 +54,12 @@ impl SandboxLauncher {
         facts: Facts,
         volume_root: PathBuf,
     ) -> std::io::Result<Self> {
-        let policies: Vec<_> = policies.into_iter().collect();
-        let limits = Mutex::new(Limits::new(policies.clone(), facts.clone(), volume_root.clone()));
-        let policies = policies.into_iter().map(|policy| (policy.name.clone(), policy)).collect();
-
+        let shipped = Vec::from_iter(policies);
+        let limits = Mutex::new(Limits::new(shipped.clone(), facts.clone(), volume_root.clone()));
         let task = facts.tasks().add(Task::new("seccomp-watcher", orama_runtime::Policy::UNTIL_DONE));
         let watcher = watch(task, &facts)?;
         Ok(Self {
-            policies,
+            shipped,
             facts,
             watcher,
             limits,
@@ -80,7 +79,7 @@ impl SandboxLauncher {
 
     /// Returns the service's current profile, before this node adjusts its limits.
     fn written(&self, service: &str) -> Result<Arc<Policy>, LaunchFailure> {
-        let policy = self.facts.policy(service).or_else(|| self.policies.get(service).cloned());
+        let policy = self.facts.policies_or(&self.shipped).into_iter().find(|policy| policy.name == service);
         policy.ok_or_else(|| LaunchFailure("it has no profile".into()))
     }
 
@@ -224,7 +223,7 @@ impl Launcher for SandboxLauncher {
         if self.facts.node().volume_ready {
             filesystem::report(&self.facts, &self.volume_root);
             lock(&self.limits).tend();
-            for policy in self.policies.values() {
+            for policy in &self.facts.policies_or(&self.shipped) {
                 note_exports(&self.facts, &self.volume_root, policy, || false);
                 if policy.backup.is_some() && !self.facts.runs_here(&policy.name) {
                     self.facts.clear_alarm(&room_alarm(&policy.name));

@@ -1,15 +1,15 @@
 //! Stops all services, each as soon as those that start after it have stopped. A service whose actor is no
 //! longer restarted is stopped too, so that it can flush and the volume can be closed.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use orama_protocol::agent::ServiceState;
 
+use super::PUBLISHER;
 use super::order::{self, Node};
-use super::{PUBLISHER, Roster, ServiceLinks};
+use super::supervised::{Entry, Table};
 use crate::facts::{Draining, Facts};
 use crate::service::{StopInTime, stop_unsupervised};
 use crate::supervise::unless_gone;
@@ -40,36 +40,28 @@ pub(crate) async fn drain(facts: &Facts, is_cancelled: impl Fn() -> bool) -> Opt
 }
 
 /// Lets the shutdown stop these services even if the services actor is no longer restarted.
-pub(super) fn offer_direct_stop(roster: &Roster, links: &ServiceLinks, facts: &Facts) {
-    let all = Arc::new((Roster { plans: roster.plans.clone(), refused: Vec::new() }, Arc::clone(links)));
+pub(super) fn offer_direct_stop(table: Table, facts: &Facts) {
     facts.publish_direct_stop(
         PUBLISHER,
         Box::new(move |facts, why| {
-            let all = Arc::clone(&all);
-            Box::pin(async move { stop_all(&all.0, &all.1, &facts, &why, || false).await })
+            let table = table.clone();
+            Box::pin(async move { stop_all(&table, &facts, &why, || false).await })
         }),
     );
 }
 
 /// Stops all services in reverse dependency order, but no further one once `is_cancelled` returns true.
-pub(crate) async fn stop_all(
-    roster: &Roster,
-    links: &ServiceLinks,
-    facts: &Facts,
-    why: &str,
-    is_cancelled: impl Fn() -> bool,
-) {
+pub(crate) async fn stop_all(table: &Table, facts: &Facts, why: &str, is_cancelled: impl Fn() -> bool) {
     let stop = async |name: String| {
-        if let Some(link) = links.get(&name)
+        if let Some(Entry { plan, link, .. }) = table.get(&name)
             && let Err(error) = unless_gone(|| link.ask(StopInTime { why: why.into() })).await
-            && let Some(plan) = roster.plans.iter().find(|plan| plan.name == name)
         {
             tracing::error!(service = %name, "stopping the service without its supervisor: {error}");
-            stop_unsupervised(plan, facts).await;
+            stop_unsupervised(&plan, facts).await;
         }
         name
     };
-    let mut left: Vec<Node> = roster.order();
+    let mut left: Vec<Node> = table.order();
     let (mut asked, mut stopping) = (Vec::new(), FuturesUnordered::new());
     while !is_cancelled() {
         for name in order::stop_groups(&left).into_iter().next().unwrap_or_default() {

@@ -197,7 +197,7 @@ impl Cluster {
         facts.publish_workers(Publisher::for_test(), self.workers.clone());
         facts.set_members(others().map(member).collect(), BTreeMap::new());
         facts.set_listed();
-        View::of(facts, &view::bound_services(facts)).unwrap()
+        View::of(facts).unwrap()
     }
 
     /// Gives each running node two turns, so that the order of the nodes does not matter.
@@ -216,7 +216,7 @@ impl Cluster {
             let node = self.node(*last);
             node.record = decided.unwrap_or_else(|| node.record.clone());
             node.facts.publish_serving_record(PUBLISHER, node.record.clone());
-            node.facts.publish_serving(PUBLISHER, machine::destinations(&node.record, &view));
+            publish_destinations(&node.facts, &node.record, &view);
         }
     }
 

@@ -47,20 +47,7 @@ pub(super) struct Spread {
 
 /// Returns the services that have unshared data, or come after one that has.
 pub(super) fn bound_services(facts: &Facts) -> Vec<String> {
-    facts.profiles_in_use().into_keys().filter(|service| !data_of(facts, service).is_empty()).collect()
-}
-
-/// Returns the services with unshared data among `service` and all that it comes after, directly or not. A
-/// service that replicates itself gives the same answers on every node, whatever it comes after.
-fn data_of(facts: &Facts, service: &str) -> Vec<String> {
-    let (mut waiting, mut seen, mut data) = (vec![service.to_owned()], BTreeSet::new(), Vec::new());
-    while let Some(name) = waiting.pop() {
-        let Some(policy) = facts.policy(&name).filter(|_| seen.insert(name.clone())) else { continue };
-        waiting.extend(policy.after.iter().filter(|_| !policy.is_replicated()).cloned());
-        let counts = policy.state() == State::OneCopy || (name == service && policy.has_unshared_data());
-        data.extend(counts.then_some(name));
-    }
-    data
+    facts.profiles_in_use().into_keys().filter(|service| !facts.data_of(service).is_empty()).collect()
 }
 
 /// A cluster's first node is alone until its first list, which comes only after its enrollment has waited for services.
@@ -70,7 +57,7 @@ pub(super) fn knows_members(facts: &Facts, node: &NodeFacts) -> bool {
 
 impl View {
     /// Returns `None` until the node has loaded its settings and knows the members.
-    pub fn of(facts: &Facts, bound: &[String]) -> Option<Self> {
+    pub fn of(facts: &Facts) -> Option<Self> {
         let node = facts.node();
         let knows_members = knows_members(facts, &node);
         let own_id = node.identity.filter(|_| node.volume_ready && knows_members)?.node_id;
@@ -81,7 +68,10 @@ impl View {
             Some(Holder { node_id: node_id.clone(), public_key: key? })
         };
         let holders = Vec::from_iter(nodes.iter().filter_map(holder));
-        let services = bound.iter().map(|name| (name.clone(), Spread::of(facts, name, &holders))).collect();
+        let services = bound_services(facts)
+            .iter()
+            .map(|name| (name.clone(), Spread::of(facts, name, &holders)))
+            .collect();
         let peers = || nodes.iter().filter(|(node_id, _)| *node_id != own_id);
         let witnesses = peers().filter(|(node_id, _)| !facts.is_worker(node_id)).take(WITNESSES);
         let witnesses = Vec::from_iter(witnesses.map(|(_, address)| *address));
@@ -101,7 +91,7 @@ impl Spread {
     fn of(facts: &Facts, service: &str, nodes: &[Holder]) -> Self {
         let mut candidates =
             Vec::from_iter(nodes.iter().filter(|it| facts.runs_on(&it.node_id, service)).cloned());
-        let (own, follows): (Vec<_>, _) = data_of(facts, service).into_iter().partition(|it| it == service);
+        let (own, follows): (Vec<_>, _) = facts.data_of(service).into_iter().partition(|it| it == service);
         let (has_own_data, assignment) = (!own.is_empty(), facts.assignment_of(service));
         let mut named = Vec::from_iter(assignment.only.clone());
         let mut is_interchangeable = !has_own_data;

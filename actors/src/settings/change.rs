@@ -48,6 +48,10 @@ pub(crate) struct Stored {
     /// The credentials in use. They let a worker start the service while the control plane is down.
     #[serde(skip_serializing_if = "Values::is_empty")]
     pub(super) credentials: Values,
+    /// The approval of the service's declaration, once its signatures have been verified. The service then outlasts an
+    /// update to a release with other signers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) approval: Option<String>,
 }
 
 #[derive(Clone)]

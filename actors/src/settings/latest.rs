@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use orama_config::settings::credentials::Values;
+use orama_config::settings::declarations::Declaration;
 use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Settings};
 use orama_protocol::statement::{Body as _, OwnerStatement};
@@ -20,6 +21,8 @@ pub(super) struct Latest {
     /// The credentials of each service. On a worker an entry is `None` until its values have been fetched.
     pub credentials: BTreeMap<String, Option<Values>>,
     pub homes: BTreeMap<String, Home>,
+    /// It is `None` if the settings are missing, or this release cannot read their declarations.
+    pub declarations: Option<BTreeMap<String, Declaration>>,
     /// The services that run only at their home, which is another node.
     pub away: BTreeSet<String>,
 }
@@ -29,7 +32,9 @@ impl Latest {
 
     pub fn of(statement: Option<OwnerStatement>) -> Self {
         let Some(statement) = statement else { return Self::default() };
-        let ((settings, problems), credentials, homes) = match Document::of(&statement) {
+        let document = Document::of(&statement);
+        let declarations = document.as_ref().ok().and_then(|it| it.declarations().ok());
+        let ((settings, problems), credentials, homes) = match document {
             Ok(document) => (document.lenient(), document.credentials(), document.homes()),
             Err(error) => ((Settings::default(), vec![describe(&error)]), BTreeMap::new(), BTreeMap::new()),
         };
@@ -40,6 +45,7 @@ impl Latest {
             problems,
             credentials,
             homes,
+            declarations,
             away: BTreeSet::new(),
         }
     }

@@ -1,12 +1,14 @@
 //! Compares the owner's settings with what the node uses, and decides what to publish, try, store and report.
-//! This module does no I/O. `keeper` decides for the network and the node's own values, and `profile` for one
-//! service.
+//! This module does no I/O. `keeper` decides for the network and the node's own values, `profile` for one
+//! service, and `list` which services there are.
 //!
 //! ```text
 //! settings ─► valid ─► waiting ─► trial ─► confirmed ─► stored: done
 //!               └─► refused │       └─► reverted
 //!                           └─ it failed on another node ─► stopped
 //! ```
+
+use std::collections::BTreeMap;
 
 use orama_config::settings::Settings;
 use orama_protocol::trials::Trial;
@@ -20,7 +22,12 @@ use super::profile::{Profile, ProfileReport};
 pub(super) struct Machine {
     /// The network's state, or `None` if the settings apply only to profiles.
     pub keeper: Option<Keeper>,
+    /// The node's list of services, the release's first.
     pub profiles: Vec<Profile>,
+    /// The sequence number of the settings whose declarations the list follows.
+    pub listed_for: u64,
+    /// The declared services that are not on the list, each with the reason.
+    pub unlisted: BTreeMap<String, String>,
 }
 
 /// The actions of one step. Each report is published after its files are written.

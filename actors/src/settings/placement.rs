@@ -23,15 +23,15 @@ use crate::supervise::Link;
 
 const ALARM: &str = "services";
 
-/// A service of the running release.
+/// A service of the running release, or one that the settings declare.
 #[derive(Clone)]
 pub struct Shipped {
     pub policy: Arc<Policy>,
     pub release: Arc<ReleaseProfile>,
 }
 
-/// The services of the running release, and the volume that holds their state.
-pub(super) struct Release {
+/// The services that the settings place, and the volume that holds their state.
+pub(super) struct Placer {
     policies: Vec<Arc<Policy>>,
     /// For every service, the reason why it cannot be turned off, or `None` if it can.
     pub pinned: BTreeMap<String, Option<String>>,
@@ -63,10 +63,10 @@ pub(super) fn awaits_secret(facts: &Facts) -> bool {
     facts.is_own_role(NodeRole::Worker) && roles::own_appointment(facts) == Some(NodeRole::ControlPlane)
 }
 
-impl Release {
-    pub fn new(shipped: &[Shipped], volume_root: &Path) -> Self {
+impl Placer {
+    pub fn new<'a>(shipped: impl Iterator<Item = &'a Shipped>, volume_root: &Path) -> Self {
         let off = Service { run: Some(false), ..Service::default() };
-        let policies: Vec<_> = shipped.iter().map(|shipped| Arc::clone(&shipped.policy)).collect();
+        let policies: Vec<_> = shipped.map(|shipped| Arc::clone(&shipped.policy)).collect();
         let why = |policy: &Policy| {
             let mut users = policies.iter().filter(|other| other.after.contains(&policy.name));
             let user = users.find(|other| off.check_placement(other).is_err());

@@ -14,10 +14,15 @@ use super::change::{Change, Kind, Outcome, Stored};
 use super::latest::Latest;
 use super::placement::{Shipped, runs_on_worker};
 use crate::facts::Active;
+use crate::facts::list::{Listed, Standing};
 
 #[derive(Clone)]
 pub(super) struct Profile {
-    shipped: Shipped,
+    pub shipped: Shipped,
+    pub standing: Standing,
+    /// Why this node refuses the service's declaration.
+    refusal: Option<String>,
+    removal: Removal,
     /// Why the service cannot be turned off, or `None` if it can.
     pinned: Option<String>,
     /// The profile in use, except while another is on trial.
@@ -25,6 +30,14 @@ pub(super) struct Profile {
     stored: Stored,
     /// The sequence number of settings that are not tried here, and the node on which they failed.
     stopped: Option<(u64, Ipv4Addr)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    None,
+    /// The declaration is gone, and the service's file still has its credentials.
+    Begun,
+    Cleared,
 }
 
 pub(super) struct ProfileReport {
@@ -55,7 +68,68 @@ impl Shipped {
 
 impl Profile {
     pub fn new(shipped: Shipped, pinned: Option<String>) -> Self {
-        Self { active: shipped.unrevised(), shipped, pinned, stored: Stored::default(), stopped: None }
+        Self {
+            active: shipped.unrevised(),
+            shipped,
+            standing: Standing::Shipped,
+            refusal: None,
+            removal: Removal::None,
+            pinned,
+            stored: Stored::default(),
+            stopped: None,
+        }
+    }
+
+    /// Returns a declared service, which is refused until [`Self::admit`]. The file of an earlier service with that name
+    /// is ignored.
+    pub fn declared(shipped: Shipped, approval: &str, stored: Stored) -> Self {
+        let mut profile = Self { standing: Standing::Refused, ..Self::new(shipped, None) };
+        if stored.approval.as_deref() == Some(approval) {
+            profile.load(stored);
+        }
+        profile
+    }
+
+    pub fn is_approved(&self) -> bool {
+        self.stored.approval.is_some()
+    }
+
+    /// `verdict` has the approval of the declaration, or why it is refused.
+    pub fn admit(&mut self, verdict: Result<String, String>, latest: &Latest) {
+        match verdict {
+            Ok(approval) => {
+                (self.standing, self.refusal, self.stored.approval) =
+                    (Standing::Declared, None, Some(approval));
+                self.take_first_credentials(latest);
+            }
+            Err(why) => self.refusal = Some(why),
+        }
+    }
+
+    /// Begins the removal of a declared service. A refused one stays refused, so that it gets no rights meanwhile.
+    pub fn leave(&mut self) {
+        if self.standing == Standing::Declared {
+            self.standing = Standing::Leaving;
+        }
+        if !self.is_leaving() {
+            self.removal = Removal::Begun;
+        }
+    }
+
+    pub fn is_leaving(&self) -> bool {
+        self.removal != Removal::None
+    }
+
+    pub fn has_left(&self) -> bool {
+        self.removal == Removal::Cleared
+    }
+
+    pub fn listed(&self) -> Listed {
+        Listed {
+            release: Arc::clone(&self.shipped.release),
+            active: self.active.clone(),
+            standing: self.standing,
+        }
     }
 
     pub fn name(&self) -> &str {
@@ -136,6 +210,11 @@ impl Profile {
         is_worker: bool,
     ) -> Result<Kind, (ProfileChange, Option<String>)> {
         let refused = |why: String| (ProfileChange::Refused, Some(why));
+        if self.is_leaving() {
+            (self.stored, self.removal) = (Stored::default(), Removal::Cleared);
+            return Err((ProfileChange::Waiting, Some("it is being removed".into())));
+        }
+        self.refusal.clone().map_or(Ok(()), |why| Err(refused(why)))?;
         // Keep the profile if the settings are missing or unreadable.
         if latest.sequence == 0 {
             return Err((ProfileChange::Done, None));
@@ -175,8 +254,8 @@ impl Profile {
             (wanted.profile, wanted.base) = (None, None);
         }
         let cluster = if wanted == Service::default() { String::new() } else { latest.cluster.clone() };
-        let stored =
-            Stored { cluster, confirmed: wanted, reverted: None, credentials: new.credentials.clone() };
+        let (credentials, approval) = (new.credentials.clone(), self.stored.approval.clone());
+        let stored = Stored { cluster, confirmed: wanted, reverted: None, credentials, approval };
         if !is_new {
             self.stored = stored;
             return Err((ProfileChange::Done, note));

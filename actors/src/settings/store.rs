@@ -129,6 +129,10 @@ impl Files {
         Self { root: root.into(), unread: Mutex::default() }
     }
 
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
     /// Reads a file, or returns the default if it is missing, damaged or unreadable. The node then starts
     /// with its image's values, and tries the settings again.
     pub fn load<T: Serialize + DeserializeOwned + Default>(&self, name: &str) -> T {

@@ -14,6 +14,7 @@ mod identity;
 mod intentions;
 mod layered;
 pub(crate) mod ledger;
+pub(crate) mod list;
 mod machines;
 pub(crate) mod placement;
 mod profiles;

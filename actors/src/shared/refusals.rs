@@ -75,6 +75,12 @@ impl RefusalBook {
         lock(&self.0.policies).insert(policy.name.clone(), policy);
     }
 
+    /// Drops all that is known of a service that is gone.
+    pub(crate) fn forget(&self, service: &str) {
+        lock(&self.0.policies).remove(service);
+        lock(&self.0.ledger).forget(service);
+    }
+
     /// Makes room in the service's list by dropping the kinds that this profile no longer refuses. The
     /// counters are kept.
     pub(crate) fn forget_allowed(&self, policy: &Policy) {

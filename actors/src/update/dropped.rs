@@ -23,7 +23,7 @@ impl Dropped {
         let loaded =
             facts.services().into_iter().filter(|(_, service)| service.state != ServiceState::Refused);
         let names = loaded.map(|(name, _)| name).chain(facts.profiles_in_use().into_keys());
-        let services = names.filter(|name| !kept.contains(name)).collect();
+        let services = names.filter(|name| !kept.contains(name) && !facts.is_declared(name)).collect();
         Self { services, is_accepted: false }
     }
 

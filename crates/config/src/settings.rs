@@ -4,6 +4,7 @@
 
 pub mod backup;
 pub mod credentials;
+pub mod declarations;
 mod document;
 pub mod homes;
 mod loki;

@@ -48,6 +48,11 @@ impl Tasks {
         task
     }
 
+    /// Takes a task off the list. It does not stop it.
+    pub fn remove(&self, name: &str) {
+        lock(&self.0).remove(name);
+    }
+
     pub fn all(&self) -> Vec<Task> {
         lock(&self.0).values().cloned().collect()
     }

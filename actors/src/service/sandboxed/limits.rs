@@ -19,6 +19,8 @@ const ALARM: &str = "quotas";
 const RESERVED_INODES: u64 = 2048;
 
 pub struct Limits {
+    shipped: Vec<Arc<Policy>>,
+    /// The node's services when the volume was last divided.
     policies: Vec<Arc<Policy>>,
     facts: Facts,
     volume_root: PathBuf,
@@ -26,7 +28,7 @@ pub struct Limits {
     /// False where the kernel has no memory controller.
     limits_memory: bool,
     /// The current division, and the quota settings that it is based on. It is recomputed only when the
-    /// settings or a profile's sizes change, because a restarting service briefly uses less than it needs.
+    /// settings, the services or their sizes change, because a restarting service briefly uses less than it needs.
     divided: Option<(Quotas, BTreeMap<String, Share>)>,
     /// Applied to every profile before its limits are read.
     pub adjust: fn(Arc<Policy>) -> Arc<Policy>,
@@ -37,6 +39,7 @@ impl Limits {
         let controllers =
             std::fs::read_to_string(Path::new(CGROUP_BASE).with_file_name("cgroup.controllers"));
         Self {
+            shipped: policies.clone(),
             policies,
             facts,
             volume_root,
@@ -151,13 +154,12 @@ impl Limits {
             self.divided = None;
             return;
         }
-        for policy in &mut self.policies {
-            let Some(now) = self.facts.policy(&policy.name).map(self.adjust) else { continue };
-            if (now.filesystem.disk_bytes, now.scaling) != (policy.filesystem.disk_bytes, policy.scaling) {
-                self.divided = None;
-            }
-            *policy = now;
+        let now = Vec::from_iter(self.facts.policies_or(&self.shipped).into_iter().map(self.adjust));
+        let sizes = |it: &Arc<Policy>| (it.name.clone(), it.uid, it.filesystem.disk_bytes, it.scaling);
+        if !now.iter().map(sizes).eq(self.policies.iter().map(sizes)) {
+            self.divided = None;
         }
+        self.policies = now;
         let quotas = self.facts.settings().quotas.clone();
         if self.divided.as_ref().is_some_and(|(known, _)| *known == quotas) {
             return;

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 
 use super::copies::Copies;
 use super::layered::Layered;
+use super::list::{Listed, Standing};
 use super::placement::{Assignment, Holder, Placement, ServingNodes};
 use super::publisher::{self, Publisher};
 use super::{Facts, GATEWAY, Member, REGISTRY};
@@ -24,7 +25,9 @@ use crate::lifecycle::machine::Phase;
 
 #[derive(Default)]
 pub struct Profiles {
-    services: BTreeMap<String, Entry>,
+    pub(super) services: BTreeMap<String, Entry>,
+    /// The names in `services`, in the order of the list.
+    pub(super) order: Vec<String>,
     pub(super) placement: Placement,
     /// It is `None` if nothing looks after the copies, and then no service is held.
     pub(super) copies: Option<Copies>,
@@ -33,16 +36,26 @@ pub struct Profiles {
     turns: BTreeMap<Trial, Turn>,
     /// For each service whose instances are not interchangeable: the node that takes its connections, if any.
     serving: BTreeMap<String, Option<String>>,
+    /// The services that `serving` has decided about. A declared one that uses unshared data is closed until then.
+    considered: BTreeSet<String>,
     /// It is `None` until it has been read from the volume.
     serving_record: Option<ServingNodes>,
 }
 
-struct Entry {
-    release: Arc<ReleaseProfile>,
-    active: Layered<Active>,
+pub(super) struct Entry {
+    pub release: Arc<ReleaseProfile>,
+    pub active: Layered<Active>,
+    pub standing: Standing,
     /// The progress of a profile change. `profiles_in_use` adds the fields that `active` and the placement
     /// decide.
-    progress: ProfileInUse,
+    pub progress: ProfileInUse,
+}
+
+impl Entry {
+    pub fn new(Listed { release, active, standing }: Listed) -> Self {
+        let progress = ProfileInUse { base: release.sha256(), ..ProfileInUse::default() };
+        Self { release, active: Layered::new(active), standing, progress }
+    }
 }
 
 /// The profile with which a service starts.
@@ -90,7 +103,15 @@ impl Profiles {
     }
 
     fn runs_on(&self, node_id: &str, service: &str) -> bool {
-        !self.is_away(node_id, service) && self.placement.runs_on(node_id, service)
+        self.services.get(service).is_none_or(|entry| entry.standing.may_run())
+            && !self.is_away(node_id, service)
+            && self.placement.runs_on(node_id, service)
+    }
+
+    fn awaits_serving(&self, service: &str) -> bool {
+        self.services.get(service).is_some_and(|entry| entry.standing != Standing::Shipped)
+            && !self.considered.contains(service)
+            && !self.data_of(service).is_empty()
     }
 }
 
@@ -139,7 +160,7 @@ impl Facts {
     pub fn serves(&self, node_id: &str, service: &str) -> bool {
         let profiles = self.0.profiles.borrow();
         let is_allowed = profiles.serving.get(service).is_none_or(|only| only.as_deref() == Some(node_id));
-        is_allowed && profiles.runs_on(node_id, service)
+        is_allowed && !profiles.awaits_serving(service) && profiles.runs_on(node_id, service)
     }
 
     /// Returns the one node that takes the connections to a service with unshared data.
@@ -178,13 +199,17 @@ impl Facts {
         });
     }
 
+    /// `considered` also has the services whose instances have turned out to be interchangeable.
     pub(crate) fn publish_serving(
         &self,
         _: Publisher<publisher::Serving>,
         serving: BTreeMap<String, Option<String>>,
+        considered: BTreeSet<String>,
     ) {
         self.0.profiles.send_if_modified(|profiles| {
-            std::mem::replace(&mut profiles.serving, serving) != profiles.serving
+            let is_changed = (&serving, &considered) != (&profiles.serving, &profiles.considered);
+            (profiles.serving, profiles.considered) = (serving, considered);
+            is_changed
         });
     }
 
@@ -283,20 +308,6 @@ impl Facts {
 
     pub(crate) fn active(&self, service: &str) -> Option<Active> {
         self.0.profiles.borrow().services.get(service).map(|entry| entry.active.get().clone())
-    }
-
-    pub(crate) fn add_profile(
-        &self,
-        _: Publisher<publisher::Settings>,
-        release: Arc<ReleaseProfile>,
-        active: Active,
-    ) {
-        let progress = ProfileInUse { base: release.sha256(), ..ProfileInUse::default() };
-        self.0.profiles.send_modify(|profiles| {
-            profiles
-                .services
-                .insert(release.service.clone(), Entry { release, active: Layered::new(active), progress });
-        });
     }
 
     /// Publishes the profile that the volume has stored for a service.

@@ -77,6 +77,10 @@ impl Ledger {
         }
     }
 
+    pub(super) fn forget(&mut self, service: &str) {
+        self.services.remove(service);
+    }
+
     /// Keeps only the kinds for which `keep` is true in the service's list.
     pub fn retain(&mut self, service: &str, keep: impl Fn(&Call) -> bool) {
         let Some(page) = self.services.get_mut(service) else { return };

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::credentials::{self, Values};
+use super::declarations::{self, Declaration};
 use super::homes::{self, Home};
 use super::services::Service;
 use super::{LokiLogin, Settings, backup, loki, machine};
@@ -25,6 +26,8 @@ const SALT: &str = "salt";
 /// The table of [`Settings::members`].
 const MEMBERS: &str = "members";
 const SERVICES: &str = "services";
+/// The tables that no file of settings shows or replaces, each with the command that writes it.
+const OF_COMMANDS: [(&str, &str); 2] = [(homes::TABLE, "move"), (declarations::TABLE, "add")];
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -109,13 +112,14 @@ impl Document {
                 "remove [{MEMBERS}]: use `orama node label` instead"
             )));
         }
-        if file.contains_key(homes::TABLE) {
-            let next = "use `orama service move` instead";
-            return Err(SettingsError::Invalid(format!("remove [{}]: {next}", homes::TABLE)));
+        if let Some((table, command)) = OF_COMMANDS.iter().find(|(table, _)| file.contains_key(*table)) {
+            return Err(SettingsError::Invalid(format!(
+                "remove [{table}]: use `orama service {command}` instead"
+            )));
         }
         let Some((group, name)) = scope.path() else {
-            let homes = current.public.get(homes::TABLE).map(|it| (homes::TABLE.to_owned(), it.clone()));
-            let file = file.into_iter().chain(homes).collect();
+            let kept = current.public.clone().into_iter().filter(|(table, _)| is_of_commands(table));
+            let file = file.into_iter().chain(kept).collect();
             return Self::validate(credentials::merge(&current.public, file), current);
         };
         let mut public = current.public.clone();
@@ -135,8 +139,7 @@ impl Document {
                 part.cloned().unwrap_or_default()
             }
         };
-        public.remove(MEMBERS);
-        public.remove(homes::TABLE);
+        public.retain(|table, _| table != MEMBERS && !is_of_commands(table));
         Self { public, secrets: BTreeMap::new() }
     }
 
@@ -151,6 +154,52 @@ impl Document {
         homes.insert(service.into(), home.clone());
         self.public.insert(homes::TABLE.into(), Value::try_from(homes).expect("homes are TOML"));
         self
+    }
+
+    /// The declared services by name, or why this release cannot read them.
+    pub fn declarations(&self) -> Result<BTreeMap<String, Declaration>, String> {
+        declarations::read(&self.public)
+    }
+
+    /// Sets one declaration, or removes it. The table stays even if it is empty, which tells a removal from what
+    /// [`Self::forgets_declarations`] finds.
+    pub fn with_declaration(
+        &self,
+        name: &str,
+        declaration: Option<Declaration>,
+    ) -> Result<Self, SettingsError> {
+        let mut all = self.declarations().map_err(SettingsError::Invalid)?;
+        all.remove(name);
+        all.extend(declaration.map(|declaration| (name.to_owned(), declaration)));
+        let mut public = self.public.clone();
+        public.insert(declarations::TABLE.into(), Value::try_from(all).expect("declarations are TOML"));
+        Self::validate(public, self)
+    }
+
+    /// Without the service's declaration, home, placement, revisions, quotas, credentials and backup interval.
+    pub fn without_service(&self, name: &str) -> Result<Self, SettingsError> {
+        let mut public = self.with_declaration(name, None)?.public;
+        for path in [
+            &[homes::TABLE][..],
+            &[SERVICES],
+            &["quotas"],
+            &[credentials::TABLE],
+            &[credentials::TABLE, credentials::INHERITED],
+            &["backup", "intervals"],
+            &["label", "*", SERVICES],
+            &["label", "*", "quotas"],
+            &["node", "*", SERVICES],
+            &["node", "*", "quotas"],
+        ] {
+            remove_below(&mut public, path, name);
+        }
+        Self::validate(public, self)
+    }
+
+    /// Whether these settings were written by a CLI that does not know the declarations that `current` has.
+    pub fn forgets_declarations(&self, current: &Self) -> bool {
+        !self.public.contains_key(declarations::TABLE)
+            && current.declarations().is_ok_and(|it| !it.is_empty())
     }
 
     /// `[services.NAME]` of one part, without the layers below it.
@@ -329,6 +378,7 @@ impl Document {
             .map_or(Ok(()), credentials::check)
             .map_err(SettingsError::Invalid)?;
         homes::read(&self.public).map_err(|error| SettingsError::Invalid(one_line(&error)))?;
+        self.declarations().map_err(SettingsError::Invalid)?;
         let is_empty = |(key, value): &(&String, &Redacted)| {
             key.starts_with(credentials::TABLE) && value.expose().is_empty()
         };
@@ -343,6 +393,7 @@ impl Document {
         let (mut usable, mut problems) = (Table::new(), Vec::new());
         problems
             .extend(homes::read(&self.public).err().map(|it| format!("ignoring [home]: {}", one_line(&it))));
+        problems.extend(self.declarations().err().map(|why| format!("ignoring [declaration]: {why}")));
         for section in self.filled() {
             let name = section.0.clone();
             let mut section = Table::from_iter([section]);
@@ -394,8 +445,7 @@ impl Document {
     /// The tables of [`Settings`], with their secrets.
     fn filled(&self) -> Table {
         let mut filled = self.public.clone();
-        filled.remove(credentials::TABLE);
-        filled.remove(homes::TABLE);
+        filled.retain(|table, _| table != credentials::TABLE && !is_of_commands(table));
         for (path, value) in secret_values("", &mut filled) {
             if let Some(secret) = self.secrets.get(&path) {
                 *value = secret.expose().into();
@@ -423,6 +473,24 @@ impl fmt::Display for Change {
             (None, None) => write!(f, "- {key}"),
         }
     }
+}
+
+fn is_of_commands(table: &str) -> bool {
+    OF_COMMANDS.iter().any(|(name, _)| *name == table)
+}
+
+/// Removes `key` from the tables at `path`, in which `*` stands for every name, and then the tables that this has emptied.
+/// Returns whether it has removed anything.
+fn remove_below(table: &mut Table, path: &[&str], key: &str) -> bool {
+    let Some((first, rest)) = path.split_first() else { return table.remove(key).is_some() };
+    let mut has_removed = false;
+    table.retain(|name, value| {
+        let Some(inner) = value.as_table_mut().filter(|_| [name, "*"].contains(first)) else { return true };
+        let is_changed = remove_below(inner, rest, key);
+        has_removed |= is_changed;
+        !(is_changed && inner.is_empty())
+    });
+    has_removed
 }
 
 /// serde would also take a struct from an array, where the secrets are not hidden.

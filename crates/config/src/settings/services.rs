@@ -61,6 +61,8 @@ pub struct Resolved {
     pub approval: Hash,
     /// Signers who accepted a profile in audit mode have also accepted it enforced.
     audit_approval: Hash,
+    /// The profile declares a service that the release lacks.
+    is_declared: bool,
 }
 
 impl Services {
@@ -80,18 +82,23 @@ impl TryFrom<BTreeMap<String, Service>> for Services {
         if services.len() > SERVICES_MAX {
             return Err(format!("more than {SERVICES_MAX} services"));
         }
-        let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         for (name, service) in &services {
-            if !(1..=32).contains(&name.len()) || !name.bytes().all(allowed) {
-                return Err(format!("{name:.40?} is not a service name; see `orama node status`"));
-            }
-            if service.signatures.len() > SIGNATURES_MAX {
-                return Err(format!("{name} has more than {SIGNATURES_MAX} signatures; remove the old ones"));
-            }
+            check_entry(name, &service.signatures)?;
             service.check(name)?;
         }
         Ok(Self(services))
     }
+}
+
+pub(super) fn check_entry(name: &str, signatures: &[String]) -> Result<(), String> {
+    let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if !(1..=32).contains(&name.len()) || !name.bytes().all(allowed) {
+        return Err(format!("{name:.40?} is not a service name; see `orama node status`"));
+    }
+    if signatures.len() > SIGNATURES_MAX {
+        return Err(format!("{name} has more than {SIGNATURES_MAX} signatures; remove the old ones"));
+    }
+    Ok(())
 }
 
 impl Service {
@@ -175,6 +182,7 @@ impl Service {
                 || is_instructed_otherwise(&shipped, &policy),
             approval: approval(policy.seccomp.mode),
             audit_approval: approval(Mode::Audit),
+            is_declared: false,
             policy,
             revision,
             changes,
@@ -183,6 +191,10 @@ impl Service {
 }
 
 impl Resolved {
+    pub(super) fn declared(self, approval: Hash) -> Self {
+        Self { needs_signers: true, approval, audit_approval: approval, is_declared: true, ..self }
+    }
+
     pub fn check_signatures(&self, release: &ReleaseProfile, signatures: &[String]) -> Result<(), String> {
         if !self.needs_signers {
             return Ok(());
@@ -190,6 +202,7 @@ impl Resolved {
         let gain = self.changes.iter().find(|change| change.direction == Direction::Gained);
         let why = match gain {
             Some(gain) => format!("allows more than the release ({}: {:.120})", gain.subject, gain.text),
+            None if self.is_declared => "is not part of the release".into(),
             None => "has other arguments, environment, files, steps or scaling than the release".into(),
         };
         let failed = |what: String| format!("the profile of {} {why}, and {what}", release.service);

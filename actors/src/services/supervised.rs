@@ -1,0 +1,152 @@
+//! The actors of the individual services. It starts one for each service of the release, and keeps those of the
+//! declared services in line with the node's list. It outlives the services actor, which alone changes it.
+
+use std::rc::Rc;
+use std::sync::{Arc, Mutex};
+
+use orama_protocol::profiles::ReleaseProfile;
+use tokio::task::AbortHandle;
+
+use super::order::Node;
+use super::{PUBLISHER, RefusedService, Roster, ServiceLinks, stop};
+use crate::facts::Facts;
+use crate::facts::list::Standing;
+use crate::ports::Console;
+use crate::service::launch::LaunchThread;
+use crate::service::{self, ServiceActor, ServicePlan};
+use crate::supervise::{GaveUp, INTENSITY, Link, RestartBook, lock, supervise};
+
+/// A cloneable handle; all clones see the same actors.
+#[derive(Clone)]
+pub struct Supervised {
+    pub(super) table: Table,
+    pub(super) refused: Vec<RefusedService>,
+    /// It is `None` if the caller has started the actors, and then no service can be added.
+    supervisor: Option<Rc<Supervisor>>,
+}
+
+/// The actors in start order.
+#[derive(Clone, Default)]
+pub(crate) struct Table(Arc<Mutex<Vec<Entry>>>);
+
+#[derive(Clone)]
+pub(super) struct Entry {
+    /// The plan with which the actor began. No revision changes its name, its user or its dependencies.
+    pub plan: Arc<ServicePlan>,
+    pub link: Link<ServiceActor>,
+    /// The declaration for which the actor was started, and the handle that ends it.
+    declared: Option<(Arc<ReleaseProfile>, AbortHandle)>,
+}
+
+struct Supervisor {
+    restarts: RestartBook,
+    links: service::Links,
+    launch: LaunchThread,
+    console: Arc<dyn Console>,
+    escalate: Rc<dyn Fn(GaveUp)>,
+}
+
+fn task_name(service: &str) -> String {
+    format!("service-{service}")
+}
+
+impl Supervisor {
+    fn start(self: &Rc<Self>, plan: Arc<ServicePlan>, release: Option<Arc<ReleaseProfile>>) -> Entry {
+        let (link, this, own) = (Link::default(), Rc::clone(self), Arc::clone(&plan));
+        let make = move |_| {
+            ServiceActor::new(
+                Arc::clone(&own),
+                this.links.clone(),
+                this.launch.clone(),
+                Arc::clone(&this.console),
+            )
+        };
+        let escalate = Rc::clone(&self.escalate);
+        let task =
+            supervise(task_name(&plan.name), &link, &self.restarts, INTENSITY, move |it| escalate(it), make);
+        Entry { plan, link, declared: release.map(|release| (release, task.abort_handle())) }
+    }
+}
+
+impl Table {
+    pub(crate) fn of(roster: &Roster, links: &ServiceLinks) -> Self {
+        let entry = |plan: &Arc<ServicePlan>| {
+            Some(Entry { plan: Arc::clone(plan), link: links.get(&plan.name)?.clone(), declared: None })
+        };
+        Self(Arc::new(Mutex::new(roster.plans.iter().filter_map(entry).collect())))
+    }
+
+    pub(super) fn entries(&self) -> Vec<Entry> {
+        lock(&self.0).clone()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<Entry> {
+        lock(&self.0).iter().find(|entry| entry.plan.name == name).cloned()
+    }
+
+    pub(super) fn order(&self) -> Vec<Node> {
+        let node = |Entry { plan, .. }: &Entry| Node { name: plan.name.clone(), after: plan.after.clone() };
+        lock(&self.0).iter().map(node).collect()
+    }
+}
+
+impl Supervised {
+    /// Starts one supervised actor for each service of the release.
+    pub fn start(
+        restarts: &RestartBook,
+        links: impl Into<service::Links>,
+        roster: &Roster,
+        launch: &LaunchThread,
+        console: &Arc<dyn Console>,
+        escalate: impl Fn(GaveUp) + 'static,
+    ) -> Self {
+        let supervisor = Rc::new(Supervisor {
+            restarts: restarts.clone(),
+            links: links.into(),
+            launch: launch.clone(),
+            console: Arc::clone(console),
+            escalate: Rc::new(escalate),
+        });
+        let entries = roster.plans.iter().map(|plan| supervisor.start(Arc::clone(plan), None));
+        let table = Table(Arc::new(Mutex::new(entries.collect())));
+        stop::offer_direct_stop(table.clone(), &supervisor.links.facts);
+        Self { table, refused: roster.refused.clone(), supervisor: Some(supervisor) }
+    }
+
+    pub(super) fn fixed(roster: &Roster, links: &ServiceLinks) -> Self {
+        Self { table: Table::of(roster, links), refused: roster.refused.clone(), supervisor: None }
+    }
+
+    /// Stops the services that are leaving, ends the actors of those that are gone, and starts one for each new service.
+    /// Returns the names of the new ones.
+    pub(super) fn follow_list(&self, facts: &Facts) -> Vec<String> {
+        let Some(supervisor) = &self.supervisor else { return Vec::new() };
+        let listed = facts.listed();
+        for Entry { plan, link, declared } in self.table.entries() {
+            let Some((release, task)) = declared else { continue };
+            let standing = listed.iter().find(|it| Arc::ptr_eq(&it.release, &release)).map(|it| it.standing);
+            if standing == Some(Standing::Declared) {
+                continue;
+            }
+            if !facts.is_at_rest(&plan.name) {
+                // If this message is lost, the next change of the service or of the list repeats it.
+                let _ = link.tell(service::Stop { why: "it was removed".into() });
+            } else if standing.is_none() {
+                task.abort();
+                lock(&self.table.0).retain(|entry| entry.plan.name != plan.name);
+                supervisor.restarts.tasks().remove(&task_name(&plan.name));
+                facts.forget_service(PUBLISHER, &plan.name);
+            }
+        }
+        let mut added = Vec::new();
+        for it in listed.into_iter().filter(|it| it.standing == Standing::Declared) {
+            if self.table.get(&it.release.service).is_none() {
+                added.push(it.release.service.clone());
+                let entry =
+                    supervisor.start(Arc::new(ServicePlan::from_policy(&it.active.policy)), Some(it.release));
+                lock(&self.table.0).push(entry);
+            }
+        }
+        added
+    }
+}

@@ -1,0 +1,104 @@
+//! Decides which declared services this node has, beside those of its release. This module does no I/O.
+//!
+//! ```text
+//! declaration ─► refused ─► declared ─► leaving ─► gone, once its process and its trial have ended
+//! ```
+//!
+//! A declaration never changes under a service: another text is another service, which waits until the first is gone.
+
+use std::sync::Arc;
+
+use orama_config::settings::declarations::{self, Declaration};
+use orama_config::settings::services::Resolved;
+use orama_protocol::profiles::ReleaseProfile;
+
+use super::change::Stored;
+use super::latest::Latest;
+use super::machine::Machine;
+use super::placement::Shipped;
+use super::profile::Profile;
+use crate::facts::list::Standing;
+
+impl Machine {
+    /// Returns whether the list has changed. `stored` reads a new service's file, and `has_ended` says whether a service
+    /// has neither a process nor a trial. If the declarations cannot be read, no service comes or begins to leave.
+    pub fn follow_declarations(
+        &mut self,
+        latest: &Latest,
+        stored: impl Fn(&str) -> Stored,
+        has_ended: impl Fn(&str) -> bool,
+    ) -> bool {
+        let count = self.profiles.len();
+        self.profiles.retain(|profile| !(profile.has_left() && has_ended(profile.name())));
+        let has_shrunk = self.profiles.len() < count;
+        // Verifying a signature is too slow to repeat it for the same settings.
+        let is_due =
+            std::mem::replace(&mut self.listed_for, latest.sequence) != latest.sequence || has_shrunk;
+        let Some(wanted) = latest.declarations.as_ref().filter(|_| is_due) else { return has_shrunk };
+
+        let before = self.standings();
+        for profile in self.profiles.iter_mut().filter(|profile| profile.standing != Standing::Shipped) {
+            if wanted.get(profile.name()).is_none_or(|it| it.profile != profile.shipped.release.text) {
+                profile.leave();
+            }
+        }
+        self.unlisted.clear();
+        for (name, declaration) in wanted {
+            if let Err(why) = self.declare(name, declaration, latest, &stored) {
+                self.unlisted.insert(name.clone(), why);
+            }
+        }
+        has_shrunk || self.standings() != before
+    }
+
+    pub fn has_leaving(&self) -> bool {
+        self.profiles.iter().any(Profile::is_leaving)
+    }
+
+    fn standings(&self) -> Vec<Standing> {
+        self.profiles.iter().map(|profile| profile.standing).collect()
+    }
+
+    /// Fails if the service cannot even be listed as refused.
+    fn declare(
+        &mut self,
+        name: &str,
+        declaration: &Declaration,
+        latest: &Latest,
+        stored: impl Fn(&str) -> Stored,
+    ) -> Result<(), String> {
+        let known = self.profiles.iter().position(|profile| profile.name() == name);
+        match known.map(|index| &self.profiles[index]) {
+            Some(profile) if profile.standing == Standing::Shipped => {
+                return Err(format!("cannot declare {name}: the release has a service of that name"));
+            }
+            Some(profile) if profile.standing == Standing::Declared || profile.is_leaving() => return Ok(()),
+            Some(_) | None => {}
+        }
+        let any = self.profiles.first().ok_or("cannot declare a service: the release has none")?;
+        let release = declaration.within(name, &any.shipped.release);
+        let resolved = declarations::resolve(&release, &latest.cluster)?;
+        let index = known.unwrap_or_else(|| {
+            let shipped =
+                Shipped { policy: Arc::new(resolved.policy.clone()), release: Arc::new(release.clone()) };
+            self.profiles.push(Profile::declared(shipped, &resolved.approval.to_string(), stored(name)));
+            self.profiles.len() - 1
+        });
+        let verdict = self.judge(&self.profiles[index], (&resolved, &release), declaration);
+        self.profiles[index].admit(verdict.map(|()| resolved.approval.to_string()), latest);
+        Ok(())
+    }
+
+    fn judge(
+        &self,
+        profile: &Profile,
+        (resolved, release): (&Resolved, &ReleaseProfile),
+        declaration: &Declaration,
+    ) -> Result<(), String> {
+        if !profile.is_approved() {
+            resolved.check_signatures(release, &declaration.signatures)?;
+        }
+        let others = self.profiles.iter().filter(|other| other.standing != Standing::Refused);
+        declarations::check_beside(&resolved.policy, &Vec::from_iter(others.map(|it| &*it.shipped.policy)))
+    }
+}

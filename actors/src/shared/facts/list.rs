@@ -1,0 +1,134 @@
+//! Which services this node has. The settings actor is the only owner of this list: it begins with the release's
+//! services, and follows the owner's declarations once the volume is open. Nothing else keeps a copy of it. Readers
+//! ask when they need it, and learn of a change from [`Facts::watch_profiles`].
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use orama_policy::{Policy, State};
+use orama_protocol::agent::ServiceState;
+use orama_protocol::profiles::ReleaseProfile;
+
+use super::profiles::Entry;
+use super::publisher::{self, Publisher};
+use super::{Active, Facts, Profiles};
+use crate::supervise::lock;
+
+/// The alarms `KIND-SERVICE` that can outlast their service's process. Nobody would clear them once it is gone.
+const ALARM_KINDS: [&str; 8] =
+    ["aside", "copies", "home", "killed", "left", "profile", "quota", "restore-room"];
+
+/// Why a service is on the list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Shipped,
+    Declared,
+    /// This node does not accept its declaration. It gets no actor and no rights, but its data is still reported.
+    Refused,
+    /// Its declaration is gone. It stays on the list until its process has ended.
+    Leaving,
+}
+
+/// One service of the list.
+pub(crate) struct Listed {
+    pub release: Arc<ReleaseProfile>,
+    pub active: Active,
+    pub standing: Standing,
+}
+
+impl Standing {
+    pub fn may_run(self) -> bool {
+        matches!(self, Self::Shipped | Self::Declared)
+    }
+}
+
+impl Profiles {
+    /// Returns the services with unshared data among `service` and all that it comes after, directly or not. A
+    /// service that replicates itself gives the same answers on every node, whatever it comes after.
+    pub(super) fn data_of(&self, service: &str) -> Vec<String> {
+        let (mut waiting, mut seen, mut data) = (vec![service.to_owned()], BTreeSet::new(), Vec::new());
+        while let Some(name) = waiting.pop() {
+            let Some(entry) = self.services.get(&name).filter(|_| seen.insert(name.clone())) else {
+                continue;
+            };
+            let policy = &entry.active.get().policy;
+            waiting.extend(policy.after.iter().filter(|_| !policy.is_replicated()).cloned());
+            let counts = policy.state() == State::OneCopy || (name == service && policy.has_unshared_data());
+            data.extend(counts.then_some(name));
+        }
+        data
+    }
+}
+
+impl Facts {
+    /// Returns the current profile of each service that may have a process, the release's first and in their start order.
+    pub fn policies(&self) -> Vec<Arc<Policy>> {
+        self.listed().into_iter().map(|listed| listed.active.policy).collect()
+    }
+
+    /// Like [`Self::policies`], for a caller that has the release's profiles before, or without, a settings actor.
+    pub(crate) fn policies_or(&self, shipped: &[Arc<Policy>]) -> Vec<Arc<Policy>> {
+        let listed = self.policies();
+        let unlisted = shipped.iter().filter(|policy| listed.iter().all(|it| it.name != policy.name));
+        unlisted.cloned().chain(listed.iter().cloned()).collect()
+    }
+
+    /// Returns all services but the refused ones.
+    pub(crate) fn listed(&self) -> Vec<Listed> {
+        let profiles = self.0.profiles.borrow();
+        let entries = profiles.order.iter().filter_map(|name| profiles.services.get(name));
+        let listed = |Entry { release, active, standing, .. }: &Entry| Listed {
+            release: Arc::clone(release),
+            active: active.get().clone(),
+            standing: *standing,
+        };
+        entries.filter(|entry| entry.standing != Standing::Refused).map(listed).collect()
+    }
+
+    pub(crate) fn standing(&self, service: &str) -> Option<Standing> {
+        Some(self.0.profiles.borrow().services.get(service)?.standing)
+    }
+
+    /// Returns whether the service comes from the owner's settings, and not from the release.
+    pub(crate) fn is_declared(&self, service: &str) -> bool {
+        self.standing(service).is_some_and(|standing| standing != Standing::Shipped)
+    }
+
+    pub(crate) fn data_of(&self, service: &str) -> Vec<String> {
+        self.0.profiles.borrow().data_of(service)
+    }
+
+    /// Returns whether the service has no process, and its actor is neither starting nor stopping one.
+    pub(crate) fn is_at_rest(&self, service: &str) -> bool {
+        let state = lock(&self.0.services).get(service).map(|status| status.state);
+        matches!(state, None | Some(ServiceState::Waiting | ServiceState::Stopped))
+            && self.run(service).is_none()
+    }
+
+    /// Replaces the list. A service that stays keeps its current profile and its progress.
+    pub(crate) fn publish_list(&self, _: Publisher<publisher::Settings>, list: Vec<Listed>) {
+        let mut gone = Default::default();
+        self.0.profiles.send_modify(|profiles| {
+            gone = std::mem::take(&mut profiles.services);
+            profiles.order = list.iter().map(|listed| listed.release.service.clone()).collect();
+            for listed in list {
+                let name = listed.release.service.clone();
+                let entry = match gone.remove(&name).filter(|it| Arc::ptr_eq(&it.release, &listed.release)) {
+                    Some(entry) => Entry { standing: listed.standing, ..entry },
+                    None => Entry::new(listed),
+                };
+                profiles.services.insert(name, entry);
+            }
+        });
+        for name in gone.keys() {
+            ALARM_KINDS.iter().for_each(|kind| self.clear_alarm(&format!("{kind}-{name}")));
+        }
+    }
+
+    /// Forgets the status and the refused calls of a service whose actor has ended.
+    pub(crate) fn forget_service(&self, _: Publisher<publisher::Services>, name: &str) {
+        lock(&self.0.services).remove(name);
+        lock(&self.0.unready).remove(name);
+        self.0.refusals.forget(name);
+    }
+}

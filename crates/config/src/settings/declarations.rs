@@ -1,0 +1,128 @@
+//! `[declaration.SERVICE]`: a service that the release does not have. Its profile takes the place of the release's, so
+//! placement, revisions and credentials work as for any other. The release signers approve it for one cluster. Only
+//! commands write this table, and no file of settings replaces it. Nodes and the CLI both judge by this module. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use orama_policy::{BackupFormat, Policy};
+use orama_protocol::profiles::ReleaseProfile;
+use orama_release::Hash;
+use serde::{Deserialize, Serialize};
+
+use super::services::{self, Resolved, Service};
+
+pub(super) const TABLE: &str = "declaration";
+const DECLARATIONS_MAX: usize = 64;
+const DATA: &str = "/opt/orama/.orama/data";
+/// The names that requests use for the agent and for all services, and those of the services of OramaOS, which an
+/// image may lack.
+const RESERVED: [&str; 10] = [
+    "agent",
+    "all",
+    "coredns",
+    "gateway",
+    "ipfs",
+    "ipfs-cluster",
+    "olric",
+    "registry",
+    "rqlite",
+    "vault-guardian",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct Declaration {
+    /// The text of the service's profile.
+    pub profile: String,
+    /// The release signers' signatures over the approval that [`resolve`] returns.
+    pub signatures: Vec<String>,
+}
+
+impl Declaration {
+    pub fn new(profile: String, signatures: Vec<String>) -> Self {
+        Self { profile, signatures }
+    }
+
+    /// Returns it as a profile of the running release, whose sets and signers `release` has.
+    pub fn within(&self, name: &str, release: &ReleaseProfile) -> ReleaseProfile {
+        ReleaseProfile { service: name.into(), text: self.profile.clone(), ..release.clone() }
+    }
+}
+
+/// Returns the only folder in which a declared service may write. It follows from the name, so that no declaration
+/// reaches the data of another service, not even of one that this node does not know.
+pub fn data_folder(name: &str) -> PathBuf {
+    Path::new(DATA).join(name)
+}
+
+/// Returns the name of the alarm of a node that ignores the service's declaration, as it does if its release has that service.
+pub fn unlisted_alarm(name: &str) -> String {
+    format!("declaration-{name}")
+}
+
+/// Returns the profile that `declared` has. It may run only after [`Resolved::check_signatures`] and [`check_beside`].
+pub fn resolve(declared: &ReleaseProfile, cluster: &str) -> Result<Resolved, String> {
+    let (name, resolved) = (&declared.service, Service::default().resolve(declared, cluster)?);
+    let (policy, folder) = (&resolved.policy, data_folder(name));
+    let rules = [
+        (policy.name != *name, format!("its profile has the name {}", policy.name)),
+        (RESERVED.contains(&name.as_str()), "that name belongs to OramaOS".into()),
+        (policy.own_root().is_some(), "only a service of the release can have [root]".into()),
+        (policy.is_replicated(), "only a service of the release can have [cluster]".into()),
+        (
+            policy.backup.as_ref().is_some_and(|backup| backup.format != BackupFormat::Files),
+            "only a service of the release can be backed up over HTTP".into(),
+        ),
+        (
+            policy.filesystem.writable.iter().any(|path| *path != folder),
+            format!("it can write only to {}", folder.display()),
+        ),
+    ];
+    if let Some((_, why)) = rules.into_iter().find(|(is_broken, _)| *is_broken) {
+        return Err(format!("cannot declare {name}: {why}"));
+    }
+    // The sets are not part of it: the same signers sign them with each release, and an update must not stop the service.
+    let text =
+        format!("OramaOS declaration 1\ncluster {cluster}\nservice {name}\nprofile {}", declared.sha256());
+    Ok(resolved.declared(Hash::of(text.as_bytes())))
+}
+
+/// Refuses a declared service that would share a user or a folder with one of `others`, or wait for itself.
+pub fn check_beside(policy: &Policy, others: &[&Policy]) -> Result<(), String> {
+    let failed = |why: String| Err(format!("cannot declare {}: {why}", policy.name));
+    let meets = |its: &PathBuf| {
+        policy.filesystem.writable.iter().any(|own| own.starts_with(its) || its.starts_with(own))
+    };
+    if let Some(other) = others.iter().find(|other| other.uid == policy.uid) {
+        return failed(format!("{} has the uid {}", other.name, policy.uid));
+    }
+    if let Some(other) = others.iter().find(|other| other.filesystem.writable.iter().any(meets)) {
+        return failed(format!("{} writes to its folder", other.name));
+    }
+    let (mut waiting, mut seen) = (Vec::from_iter(&policy.after), BTreeSet::new());
+    while let Some(name) = waiting.pop() {
+        if *name == policy.name {
+            return failed("`after` leads back to it".into());
+        }
+        let other = others.iter().find(|other| other.name == *name).filter(|_| seen.insert(name));
+        waiting.extend(other.into_iter().flat_map(|other| &other.after));
+    }
+    Ok(())
+}
+
+pub(super) fn read(settings: &toml::Table) -> Result<BTreeMap<String, Declaration>, String> {
+    let Some(table) = settings.get(TABLE) else { return Ok(BTreeMap::new()) };
+    let all: BTreeMap<String, Declaration> =
+        table.clone().try_into().map_err(|it| it.message().to_owned())?;
+    if all.len() > DECLARATIONS_MAX {
+        return Err(format!("more than {DECLARATIONS_MAX} services are declared"));
+    }
+    all.iter().try_for_each(|(name, it)| services::check_entry(name, &it.signatures))?;
+    Ok(all)
+}
+
+#[cfg(test)]
+#[path = "declarations_tests.rs"]
+mod tests;
