@@ -3,6 +3,7 @@
 
 mod commands;
 mod create;
+mod declarations;
 mod key;
 mod last;
 mod lineage;

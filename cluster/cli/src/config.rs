@@ -1,6 +1,7 @@
 //! `orama config`: shows and replaces the cluster's settings. A file is validated with the nodes' own parser before
 //! anything is sent, and no secret is ever printed.
 
+pub mod declarations;
 mod history;
 pub mod homes;
 mod progress;
@@ -351,7 +352,7 @@ impl Proposal {
         homes::check(&gateway, &state, [&before, &after])?;
         let (changes, new) = (before.changes(&after), after.lenient().0);
         warnings::doubtful_values(&new, output);
-        warnings::unknown_names(&new, &state, output);
+        warnings::unknown_names(&after, &state, output);
         warnings::first_credential([&before, &after], &state, output);
         let review = Review::new(&gateway, &state, [&before, &after], changes.is_empty(), output)?;
         Ok(Self { gateway, state, changes, review, draft })
@@ -416,8 +417,8 @@ impl Proposal {
 fn lines(changes: &[Change]) -> Vec<String> {
     let line = |Change { key, from, to }: &Change| {
         // A profile would fill the screen; the review says what it changes.
-        let is_long =
-            key.contains("services.") && (key.ends_with(".profile") || key.ends_with(".signatures"));
+        let is_long = (key.contains("services.") || key.starts_with("declaration."))
+            && (key.ends_with(".profile") || key.ends_with(".signatures"));
         let shown = |value: &Option<String>| match value {
             Some(value) if is_long => Some(format!("<text {:.8}>", Hash::of(value.as_bytes()).to_string())),
             value => value.clone(),

@@ -1,9 +1,10 @@
-//! `orama service`: where a service runs, its mode and its profile, on a running cluster. Each change edits one
-//! `[services.NAME]` table of the settings; `config` checks, signs, sends and follows it.
+//! `orama service`: where a service runs, its mode and its profile, on a running cluster. Each change edits the
+//! service's tables in the settings; `config` checks, signs, sends and follows it.
 
 mod approvals;
 mod aside;
 mod credential;
+mod declare;
 mod home;
 mod inspect;
 mod ports;
@@ -58,6 +59,19 @@ pub enum ServiceCommand {
         #[command(flatten)]
         nodes: Nodes,
     },
+    /// Adds a service to the running cluster, without a release or a reboot. Its program must be in the image.
+    ///
+    /// The release signers approve its profile. It runs on all control-plane nodes, unless you name a label or a node.
+    #[command(after_help = EXIT_CODES)]
+    Add {
+        /// The service's profile.
+        file: PathBuf,
+        #[command(flatten)]
+        rollout: Rollout,
+    },
+    /// Removes a service that `add` has added, with its settings and credentials. It refuses while a node has its data.
+    #[command(after_help = EXIT_CODES)]
+    Remove(declare::RemoveArgs),
     /// Rolls out a revised profile, one node at a time. Only that service restarts, and a node reverts if it fails.
     #[command(after_help = EXIT_CODES)]
     Apply {
@@ -101,7 +115,7 @@ pub enum ServiceCommand {
     Credential(credential::CredentialArgs),
     /// Restarts a service on one node with empty folders, and keeps its data there as a copy.
     SetAside(aside::AsideArgs),
-    /// Shows a profile that is looser than its release, and approves it as a release signer; needs no cluster.
+    /// Shows a profile that is new or looser than its release, and approves it as a release signer; needs no cluster.
     Sign(approvals::SignArgs),
 }
 
@@ -166,6 +180,11 @@ pub fn run(command: ServiceCommand, connection: &Connection, output: &Output) ->
             let profile = ProfileFile::read(&file)?;
             inspect::refusals(&reading(&nodes)?, &profile, output)
         }
+        ServiceCommand::Add { file, rollout } => {
+            let profile = ProfileFile::read(&file)?;
+            declare::add(changing(&rollout)?, &profile, &rollout, output)
+        }
+        ServiceCommand::Remove(args) => declare::remove(&args, connection.with_key()?, output),
         ServiceCommand::Apply { file, mode, rollout } => {
             let profile = ProfileFile::read(&file)?;
             changing(&rollout)?.apply(&profile, mode.map(Mode::from), &rollout, output)
@@ -204,6 +223,10 @@ fn invalid(error: SettingsError) -> Failure {
         .next("nothing was changed")
 }
 
+fn plain(profile: &str) -> Result<String, String> {
+    portable(profile).map(|text| format!("{}\n", text.trim_end()))
+}
+
 /// An operator's profile, whose sets are those of the nodes' release.
 struct ProfileFile<'a> {
     path: &'a Path,
@@ -223,6 +246,12 @@ impl<'a> ProfileFile<'a> {
             file.parse(&ReleaseProfile::default())?;
         }
         Ok(file)
+    }
+
+    /// Returns the text as the settings store it.
+    fn portable(&self) -> Result<String, Failure> {
+        plain(&self.text)
+            .map_err(|why| Failure::new(Exit::Usage, format!("cannot apply {}: {why}", self.path.display())))
     }
 
     fn parse(&self, release: &ReleaseProfile) -> Result<Policy, Failure> {
@@ -304,10 +333,7 @@ impl Cluster {
         let revised = file.parse(&release)?;
         ports::check(&self.gateway, &self.state, first, &release, &revised)?;
         let own_mode = revised.seccomp.mode;
-        let plain = |text: &str| portable(text).map(|text| format!("{}\n", text.trim_end()));
-        let text = plain(&file.text).map_err(|why| {
-            Failure::new(Exit::Usage, format!("cannot apply {}: {why}", file.path.display()))
-        })?;
+        let text = file.portable()?;
         // For a label or a node, a missing key would mean the cluster's mode or revision, not the file's.
         let is_whole = self.scope == Scope::Cluster;
         let mode = mode.or((!is_whole).then_some(own_mode));

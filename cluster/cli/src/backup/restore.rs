@@ -16,7 +16,9 @@ use orama_protocol::backup::{
 use orama_protocol::statement::OwnerStatement;
 use serde_json::json;
 
+use super::declarations;
 use super::read::Meter;
+use super::revisions::Former;
 use super::source::{ChoiceArgs, Chosen, is_cluster, unreadable};
 use super::takeover::{self, Inheritance, Stage};
 use crate::backup_client::{follow, refused, status};
@@ -340,7 +342,13 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     let read = |part| takeover::parse(&chosen.read(&identity, part).map_err(unreadable(DOING))?);
     let mut foreign = registry.map(read).transpose()?;
     let inheritance = match foreign.as_ref().filter(|_| args.only.is_empty()) {
-        Some(dump) => Inheritance::of((&chosen, &parts), dump, &gateway, output)?,
+        Some(dump) => {
+            if let Some(former) = Former::of(dump, &chosen.backup, chosen.wallet.address()?) {
+                let consent = Some(&args.consent).filter(|_| !args.rehearse);
+                declarations::restore(&former, consent, (&gateway, &chosen.wallet), output)?;
+            }
+            Inheritance::of((&chosen, &parts), dump, &gateway, output)?
+        }
         None => Inheritance::default(),
     };
     let mut targets = args.targets(&parts, &inheritance, &gateway)?;

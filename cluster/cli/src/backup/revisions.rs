@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use orama_backup::Backup;
+use orama_config::settings::declarations::Declaration;
 use orama_config::settings::services::{Resolved, Service};
 use orama_config::settings::{Document, Scope, Settings};
 use orama_policy::Policy;
@@ -23,8 +24,9 @@ use crate::wallet::Wallet;
 
 /// The settings of the lost cluster, and its id.
 pub struct Former {
-    cluster: String,
+    pub cluster: String,
     settings: Settings,
+    pub declarations: BTreeMap<String, Declaration>,
 }
 
 pub struct Revision {
@@ -39,7 +41,9 @@ impl Former {
         let statement = OwnerStatement { secret: None, ..serde_json::from_str(stored).ok()? };
         let owner = Owner::of(wallet, backup.manifest.successions.as_deref()).ok()?;
         owner.verify_ever(&statement.text(), &statement.signatures.join(SEPARATOR)).ok()?;
-        Some(Self { settings: Document::of(&statement).ok()?.lenient().0, cluster: statement.cluster })
+        let document = Document::of(&statement).ok()?;
+        let declarations = document.declarations().unwrap_or_default();
+        Some(Self { settings: document.lenient().0, declarations, cluster: statement.cluster })
     }
 
     /// Returns what applied to each service on its node in `homes`, or else to the whole cluster. It names the rest. A
@@ -91,12 +95,20 @@ impl Former {
             return Err("it revises the profile of another release".into());
         }
         before.check_signatures(release, &table.signatures)?;
-        let is_signer =
-            release.signers.iter().any(|signer| signer.parse::<Address>().is_ok_and(|it| it == wallet));
-        if before.needs_signers && (release.threshold > 1 || !is_signer) {
-            return Err("the release signers must approve it for this cluster".into());
+        if before.needs_signers {
+            check_sole_signer(release, wallet)?;
         }
         table.resolve(release, cluster)
+    }
+}
+
+/// Fails unless this wallet's signature is enough for an approval.
+pub fn check_sole_signer(release: &ReleaseProfile, wallet: Address) -> Result<(), String> {
+    let is_signer =
+        release.signers.iter().any(|signer| signer.parse::<Address>().is_ok_and(|it| it == wallet));
+    match is_signer && release.threshold <= 1 {
+        true => Ok(()),
+        false => Err("the release signers must approve it for this cluster".into()),
     }
 }
 
@@ -142,7 +154,8 @@ mod tests {
         let (service, signers) = ("a".into(), vec![address.to_string()]);
         let release =
             ReleaseProfile { service, text: text.into(), signers, threshold: 1, ..Default::default() };
-        let former = Former { cluster: "lost".into(), settings: Settings::default() };
+        let former =
+            Former { cluster: "lost".into(), settings: Settings::default(), declarations: BTreeMap::new() };
         let judge =
             |table: &Service, wallet| former.judge(table, &release, "new", wallet).map(|it| it.needs_signers);
 

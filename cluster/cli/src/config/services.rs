@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use orama_config::settings::services::{Resolved, Service, portable};
-use orama_config::settings::{Document, Settings};
+use orama_config::settings::{Document, Settings, declarations};
 use orama_policy::{Change, Direction, Policy, diff};
+use orama_protocol::agent::Status;
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ProfileChange, ProfileInUse, ReleaseProfile};
 use orama_protocol::statement::{ClusterStatements, Delivery};
 
@@ -36,6 +37,8 @@ pub struct Review {
     pub unsigned: Option<String>,
     /// Node ids and services.
     followed: BTreeSet<(String, String)>,
+    /// The declared services that the nodes are to give up.
+    removed: BTreeSet<String>,
     /// Whether a rollout has failed, which a new revision of the settings tries again.
     pub retries: bool,
 }
@@ -143,6 +146,17 @@ fn names(settings: &Settings) -> impl Iterator<Item = &String> {
     settings.services.0.keys().chain(parts.flat_map(|part| part.services.0.keys()))
 }
 
+/// Whether every node ignores the service's declaration.
+pub fn is_taken_over(gateway: &Gateway, state: &ClusterStatements, name: &str) -> bool {
+    let alarm = declarations::unlisted_alarm(name);
+    let has_alarm = |id: &String| {
+        let status =
+            gateway.read::<Status>(&format!("/v1/node/status?node_id={id}"), "cannot get the alarms");
+        status.is_ok_and(|status| status.named_alarms.iter().any(|it| it.name == alarm))
+    };
+    state.silent.is_empty() && state.nodes.keys().all(has_alarm)
+}
+
 impl Group {
     /// Fails if these nodes would run the service without a credential that its profile names.
     pub fn check_credentials(&self, settings: &Document, cluster: &str) -> Result<(), Failure> {
@@ -183,8 +197,18 @@ impl Review {
         let mut review = Self::default();
         let ([old, new], [had, has]) =
             (&documents.map(|it| it.lenient().0), documents.map(Document::credentials));
-        for name in names(old).chain(names(new)).chain(had.keys()).chain(has.keys()).collect::<BTreeSet<_>>()
-        {
+        let [was_declared, declared] = documents.map(|it| it.declarations().unwrap_or_default());
+        let named = names(old).chain(names(new)).chain(had.keys()).chain(has.keys());
+        for name in named.chain(was_declared.keys()).chain(declared.keys()).collect::<BTreeSet<_>>() {
+            if was_declared.get(name) != declared.get(name) {
+                match declared.contains_key(name) {
+                    true => review.followed.extend(state.nodes.keys().map(|id| (id.clone(), name.clone()))),
+                    // A service that the release has taken over keeps its settings, and stays.
+                    false if is_taken_over(gateway, state, name) => {}
+                    false => _ = review.removed.insert(name.clone()),
+                }
+                continue;
+            }
             let (holders, has_new_credentials) = (holders(state, name), had.get(name) != has.get(name));
             if has_new_credentials && holders.is_empty() {
                 output.warning(&format!("no node has the service {name} yet"));
@@ -244,8 +268,19 @@ impl Review {
         Ok(())
     }
 
+    fn follow_removals(&self, gateway: &Gateway, delivery: &Delivery) -> Result<(), Failure> {
+        if self.removed.is_empty() {
+            return Ok(());
+        }
+        progress::wait(gateway, delivery.sequence, |state| {
+            let left = self.removed.iter().flat_map(|name| holders(state, name)).map(|(id, _)| id.clone());
+            Ok(left.filter(|id| delivery.nodes.get(id).is_some_and(|it| it.has)).collect())
+        })
+    }
+
     /// Waits until the nodes that have the settings have taken on their changes or are removed, and prints each step once.
     pub fn follow(&self, gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result<(), Failure> {
+        self.follow_removals(gateway, delivery)?;
         let reached = self.followed.iter().filter(|(id, _)| delivery.nodes.get(id).is_some_and(|it| it.has));
         // With the last line about each.
         let mut open: BTreeMap<_, _> = reached.map(|pair| (pair, String::new())).collect();

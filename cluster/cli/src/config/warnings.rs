@@ -24,7 +24,8 @@ pub fn doubtful_values(settings: &Settings, output: &Output) {
     }
 }
 
-pub fn unknown_names(settings: &Settings, state: &ClusterStatements, output: &Output) {
+pub fn unknown_names(document: &Document, state: &ClusterStatements, output: &Output) {
+    let (settings, declared) = (&document.lenient().0, document.declarations().unwrap_or_default());
     let is_unknown = |id: &&String| !state.nodes.contains_key(*id) && !state.silent.contains_key(*id);
     for id in settings.node.keys().filter(is_unknown) {
         output.warning(&format!("{id} is not in this cluster; the next node with that id gets its settings"));
@@ -37,7 +38,8 @@ pub fn unknown_names(settings: &Settings, state: &ClusterStatements, output: &Ou
         .flat_map(|(quotas, services)| quotas.0.keys().chain(services.0.keys()))
         .chain(shipped)
         .collect();
-    let known: BTreeSet<&String> = state.nodes.values().flat_map(|node| node.profiles.keys()).collect();
+    let known: BTreeSet<&String> =
+        state.nodes.values().flat_map(|node| node.profiles.keys()).chain(declared.keys()).collect();
     let listed = Vec::from_iter(known.iter().map(|name| name.as_str())).join(", ");
     let others = if known.is_empty() { listed } else { format!(" (they have {})", printable(&listed, 600)) };
     for name in named.difference(&known) {

@@ -1,10 +1,11 @@
-//! The release signers' approval of a profile that is looser than its release. A file carries the request from one
+//! The release signers' approval of a profile that is looser than its release, or not in it. A file carries the request from one
 //! signer's machine to the next. What a signer is shown and what they sign are both computed from it, never read from it.
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use orama_config::settings::declarations;
 use orama_config::settings::services::{Resolved, Service, mode_name};
 use orama_protocol::profiles::ReleaseProfile;
 use orama_wallet::Address;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::Rollout;
+use crate::config::declarations::refused;
 use crate::config::services::{Group, change_lines, resolve};
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
@@ -27,7 +29,7 @@ const ITEMS_MAX: usize = 64;
 
 #[derive(Args)]
 pub struct ApprovalArgs {
-    /// If the change is looser than the release, also sign it as a release signer, with the same wallet.
+    /// If the change is looser than the release or adds a service, also sign it as a release signer, with the same wallet.
     #[arg(long)]
     approve: bool,
     /// Take the release signers' signatures from this file; if some are missing, write it for `orama service sign`.
@@ -61,12 +63,49 @@ struct Request {
     /// With the signatures that other layers of the settings have.
     wanted: Service,
     release: ReleaseProfile,
+    /// `release` has the profile of a service that the settings declare, and that profile is what is approved.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    declares: bool,
+}
+
+impl Request {
+    fn resolve(&self, cluster: &str) -> Result<Resolved, Failure> {
+        match self.declares {
+            true => declarations::resolve(&self.release, cluster).map_err(|why| refused(&why)),
+            false => resolve(&self.wanted, &self.release, cluster),
+        }
+    }
 }
 
 /// The signatures that these nodes need, from the `earlier` ones, the file and this wallet. A dry run takes what exists.
 pub fn collect(
     cluster: &str,
     groups: Vec<Group>,
+    earlier: Vec<String>,
+    rollout: &Rollout,
+    wallet: &OnceCell<Wallet>,
+    output: &Output,
+) -> Result<Vec<String>, Failure> {
+    let request = |Group { after: wanted, release, .. }| Request { wanted, release, declares: false };
+    gather(cluster, groups.into_iter().map(request).collect(), earlier, rollout, wallet, output)
+}
+
+/// Like [`collect`], for the profile of a declared service.
+pub fn collect_for_declaration(
+    cluster: &str,
+    declared: ReleaseProfile,
+    earlier: Vec<String>,
+    rollout: &Rollout,
+    wallet: &OnceCell<Wallet>,
+    output: &Output,
+) -> Result<Vec<String>, Failure> {
+    let request = Request { wanted: Service::default(), release: declared, declares: true };
+    gather(cluster, vec![request], earlier, rollout, wallet, output)
+}
+
+fn gather(
+    cluster: &str,
+    requests: Vec<Request>,
     earlier: Vec<String>,
     Rollout { approval: args, change, .. }: &Rollout,
     wallet: &OnceCell<Wallet>,
@@ -75,13 +114,13 @@ pub fn collect(
     let mut open =
         Approvals { version: VERSION, cluster: cluster.into(), signatures: Vec::new(), requests: Vec::new() };
     let mut approved = Vec::new();
-    for Group { after: wanted, release, .. } in groups {
-        let resolved = resolve(&wanted, &release, cluster)?;
-        if resolved.check_signatures(&release, &wanted.signatures).is_err()
+    for request in requests {
+        let resolved = request.resolve(cluster)?;
+        if resolved.check_signatures(&request.release, &request.wanted.signatures).is_err()
             && !approved.contains(&resolved.approval)
         {
             approved.push(resolved.approval);
-            open.requests.push(Request { wanted, release });
+            open.requests.push(request);
         }
     }
     open.take(&earlier)?;
@@ -154,7 +193,7 @@ impl Approvals {
     }
 
     fn resolved(&self) -> Result<Vec<(&Request, Resolved)>, Failure> {
-        self.requests.iter().map(|it| Ok((it, resolve(&it.wanted, &it.release, &self.cluster)?))).collect()
+        self.requests.iter().map(|it| Ok((it, it.resolve(&self.cluster)?))).collect()
     }
 
     /// Why the signatures are not enough.
@@ -182,7 +221,13 @@ impl Approvals {
 
     /// `in_full` adds the profile's whole text.
     fn describe(&self, in_full: bool, output: &Output) -> Result<(), Failure> {
-        for (Request { wanted, release }, resolved) in self.resolved()? {
+        for (Request { wanted, release, declares }, resolved) in self.resolved()? {
+            if *declares {
+                let heading = format!("the new service {}, in cluster {}:", release.service, self.cluster);
+                output.progress(&printable(&heading, 400));
+                output.progress(&printable_lines(&release.text));
+                continue;
+            }
             if let Some(text) = wanted.profile.as_ref().filter(|_| in_full && !resolved.superseded) {
                 output.progress(&printable_lines(text));
             }

@@ -252,7 +252,7 @@ impl Statements {
         }
         if taken == Taken::New {
             if is_submitted {
-                check_body(statement)?;
+                check_body(statement, held.get(Document::KIND))?;
                 succession::check(&self.registry, &authority, statement)?;
             }
             self.registry.put_statement(statement)?;
@@ -261,12 +261,15 @@ impl Statements {
     }
 }
 
-/// A newer CLI may know settings that this release would ignore.
-fn check_body(statement: &OwnerStatement) -> Result<(), SubmitError> {
+/// A newer CLI may know settings that this release would ignore, and an older one would drop the declared services.
+fn check_body(statement: &OwnerStatement, current: Option<&OwnerStatement>) -> Result<(), SubmitError> {
     if statement.kind != Document::KIND {
         return Ok(());
     }
     let document = Document::of(statement).map_err(|error| SubmitError::Settings(error.to_string()))?;
+    if current.and_then(|it| Document::of(it).ok()).is_some_and(|it| document.forgets_declarations(&it)) {
+        return Err(SubmitError::Settings("they lack the services that were added; update the CLI".into()));
+    }
     document.strict().map(drop).map_err(|error| SubmitError::Settings(error.to_string()))
 }
 

@@ -1,0 +1,66 @@
+//! Judges a new declaration of a service as the nodes will, and against what they cannot know, before it is signed.
+
+use orama_config::settings::Document;
+use orama_config::settings::declarations::{self, Declaration};
+use orama_config::settings::services::Resolved;
+use orama_policy::Policy;
+use orama_protocol::profiles::ReleaseProfile;
+use orama_protocol::statement::ClusterStatements;
+
+use super::services::{holders, release_profile};
+use super::{may_roll_back, older_node};
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::text::printable;
+
+pub fn refused(why: &str) -> Failure {
+    Failure::new(Exit::Usage, printable(why, 1000)).next("correct the profile; nothing was changed")
+}
+
+pub fn of(settings: &Document) -> Result<std::collections::BTreeMap<String, Declaration>, Failure> {
+    settings.declarations().map_err(|why| {
+        Failure::new(Exit::Failed, printable(&format!("cannot read the declared services: {why}"), 1000))
+            .next("update the CLI")
+    })
+}
+
+/// Returns any profile of the nodes' release, for its sets and signers. It fails while a node may run a release that
+/// ignores declarations: that node would neither run the service nor guard its data.
+pub fn release(
+    gateway: &Gateway,
+    state: &ClusterStatements,
+    current: &Document,
+) -> Result<ReleaseProfile, Failure> {
+    let is_known =
+        !of(current)?.is_empty() || !(may_roll_back(state) || older_node(gateway, state).is_some());
+    let any = state.nodes.iter().find_map(|(id, node)| Some((id, node.profiles.keys().next()?)));
+    match any.filter(|_| is_known) {
+        Some((id, name)) => release_profile(gateway, id, name),
+        None => Err(Failure::new(
+            Exit::Failed,
+            "cannot add the first service while a node may run an older release",
+        )
+        .next("start and update all nodes, and run `orama release finalize` first")),
+    }
+}
+
+/// Returns the declared profile, unless it collides with one of `others`, which are all services of the cluster.
+pub fn check(
+    declared: &ReleaseProfile,
+    others: &[Policy],
+    state: &ClusterStatements,
+) -> Result<Resolved, String> {
+    let (name, resolved) = (&declared.service, declarations::resolve(declared, &state.cluster)?);
+    let others = Vec::from_iter(others.iter().filter(|other| other.name != *name));
+    declarations::check_beside(&resolved.policy, &others)?;
+    if let Some((other, taken)) = others.iter().find_map(|it| Some((&it.name, resolved.policy.conflict(it)?)))
+    {
+        return Err(format!("cannot declare {name}: {other} has {taken}"));
+    }
+    let is_unknown =
+        |needed: &&String| holders(state, needed).is_empty() && others.iter().all(|it| it.name != **needed);
+    match resolved.policy.after.iter().find(is_unknown) {
+        Some(needed) => Err(format!("cannot declare {name}: it comes after {needed}, which no node has")),
+        None => Ok(resolved),
+    }
+}

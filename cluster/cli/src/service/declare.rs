@@ -1,0 +1,136 @@
+//! `orama service add` and `remove`: a service that the settings declare, and that no release has.
+
+use std::cell::OnceCell;
+
+use clap::Args;
+use orama_config::settings::declarations::Declaration;
+use orama_config::settings::{Document, Scope};
+use orama_protocol::statement::ClusterStatements;
+
+use super::{Cluster, ProfileFile, Rollout, approvals, invalid};
+use crate::config::declarations::{self, refused};
+use crate::config::services::{holders, is_taken_over};
+use crate::config::{self, ChangeArgs, Proposal, homes};
+use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
+use crate::output::Output;
+use crate::text::printable;
+use crate::{statement, suggest};
+
+#[derive(Args)]
+pub struct RemoveArgs {
+    /// The name of the service.
+    service: String,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+pub fn add(
+    cluster: Cluster,
+    file: &ProfileFile<'_>,
+    rollout: &Rollout,
+    output: &Output,
+) -> Result<(), Failure> {
+    let (Cluster { gateway, state, scope, .. }, name, text) = (cluster, &file.name, file.portable()?);
+    let current = config::signed(&state)?;
+    // The same profile again resumes the command, or adds the signatures of other release signers.
+    let earlier = declarations::of(&current)?.remove(name);
+    if earlier.as_ref().map_or(!holders(&state, name).is_empty(), |earlier| earlier.profile != text) {
+        let apply = suggest::command(&["service", "apply", &suggest::operand(file.path)]);
+        return Err(Failure::new(
+            Exit::Usage,
+            printable(&format!("cannot add {name}: the cluster has that service"), 200),
+        )
+        .next(format!("change its profile with `{apply}`, or choose another name")));
+    }
+    let mut declaration = Declaration::new(text, Vec::new());
+    let declared = declaration.within(name, &declarations::release(&gateway, &state, &current)?);
+    file.parse(&declared)?;
+    let others = homes::policies(&gateway, &state, output);
+    let policy = declarations::check(&declared, &others, &state).map_err(|why| refused(&why))?.policy;
+    let values = current.credentials().remove(name).flatten().unwrap_or_default();
+    policy.check_credentials(|name| values.get(name)).map_err(|why| {
+        let set = suggest::command(&["service", "credential", name, "NAME", "--file", "FILE"]);
+        Failure::new(Exit::Usage, format!("cannot add {name}: {why}"))
+            .next(format!("first set it with `{set}`"))
+    })?;
+
+    let (earlier, wallet) = (earlier.map(|it| it.signatures).unwrap_or_default(), OnceCell::new());
+    declaration.signatures =
+        approvals::collect_for_declaration(&state.cluster, declared, earlier, rollout, &wallet, output)?;
+    let mut after = current.with_declaration(name, Some(declaration)).map_err(invalid)?;
+    if scope != Scope::Cluster {
+        after = homes::set_run(homes::set_run(after, &Scope::Cluster, name, false)?, &scope, name, true)?;
+    }
+    Proposal::new(gateway, state, after, output)?.apply(&rollout.change, &wallet, output)
+}
+
+pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<(), Failure> {
+    let (name, state) = (&args.service, statement::state_with_secrets(&gateway)?);
+    let current = config::signed(&state)?;
+    let after = if !declarations::of(&current)?.contains_key(name) {
+        let what = printable(&format!("cannot remove {name}: `orama service add` has not added it"), 200);
+        let disable = suggest::command(&["service", "disable", name]);
+        return Err(Failure::new(Exit::NotFound, what)
+            .next(format!("to stop a service of the release, run `{disable}`")));
+    } else if is_taken_over(&gateway, &state, name) {
+        if config::may_roll_back(&state) {
+            let what = format!("cannot remove the declaration of {name}: a rollback would need it");
+            return Err(Failure::new(Exit::Failed, what).next("run `orama release finalize` first"));
+        }
+        current.with_declaration(name, None)
+    } else {
+        check_removal(name, &gateway, (&state, &current), output)?;
+        current.without_service(name)
+    };
+    Proposal::new(gateway, state, after.map_err(invalid)?, output)?.apply(
+        &args.change,
+        &OnceCell::new(),
+        output,
+    )
+}
+
+/// Refuses while another service needs this one, or a node may have its data. Without the declaration no node would
+/// report, back up or guard that data.
+fn check_removal(
+    name: &str,
+    gateway: &Gateway,
+    (state, current): (&ClusterStatements, &Document),
+    output: &Output,
+) -> Result<(), Failure> {
+    let failed =
+        |exit, why: String| Failure::new(exit, printable(&format!("cannot remove {name}: {why}"), 300));
+    let policies = homes::policies(gateway, state, output);
+    if let Some(user) = policies.iter().find(|other| other.after.iter().any(|needed| needed == name)) {
+        return Err(
+            failed(Exit::Failed, format!("{} comes after it", user.name)).next("remove that service first")
+        );
+    }
+    let mut own = policies.iter().filter(|policy| policy.name == name).peekable();
+    if own.peek().is_some() && own.all(|policy| !policy.has_unshared_data()) {
+        return Ok(());
+    }
+    let unknown = |id: &str| {
+        failed(Exit::Unreachable, format!("{id} may have its data, and is locked, unreachable or behind"))
+            .next("bring that node back or remove it, and try again")
+    };
+    state.silent.keys().next().map_or(Ok(()), |id| Err(unknown(id)))?;
+    let settings = current.lenient().0;
+    for (id, node) in &state.nodes {
+        let is_current = node.profiles.get(name).is_some_and(|it| it.sequence == config::sequence(state));
+        let status = homes::status(gateway, id)?;
+        let data = status.own_data.and_then(|mut all| all.remove(name)).filter(|_| is_current);
+        let has_copy = data.ok_or_else(|| unknown(id))?.has_copy;
+        if has_copy || status.status.named_alarms.iter().any(|alarm| alarm.name == format!("aside-{name}")) {
+            let mut disable = vec!["service", "disable", name];
+            disable.extend(["--node", id].into_iter().filter(|_| settings.assigns(id, name)));
+            let [disable, aside] =
+                [&disable[..], &["service", "set-aside", name, "--node", id]].map(suggest::command);
+            return Err(failed(Exit::Failed, format!("{id} has its data")).next(format!(
+                "`{disable}` stops it and keeps the data; to give the data up, then run `{aside}`, delete that copy \
+                 with --delete, and remove the service"
+            )));
+        }
+    }
+    Ok(())
+}
