@@ -1,6 +1,7 @@
 //! Scenarios on whole nodes, one module each. They need root and images, so `cargo xtask test` runs them and plain
 //! `cargo test` does not. Its table says which run as processes, which in QEMU, and which only with `--full`.
 
+mod added_service;
 mod bad_policy;
 mod chaos;
 mod clock;

@@ -73,6 +73,7 @@ pub struct Cluster(Rc<Inner>);
 struct Inner {
     sim: Sim,
     programs: Programs,
+    ships_store: bool,
     trace: Trace,
     raft: Raft,
     laptop: Host,
@@ -83,11 +84,12 @@ struct Inner {
 
 impl Cluster {
     /// A laptop with the wallets, an update server with the first release, and no machine yet.
-    pub async fn start(sim: &Sim, programs: &Programs) -> Self {
+    pub async fn start(sim: &Sim, programs: &Programs, ships_store: bool) -> Self {
         let trace = Trace::new(sim);
         let cluster = Self(Rc::new(Inner {
             sim: sim.clone(),
             programs: programs.clone(),
+            ships_store,
             raft: Raft::new(sim, &trace),
             trace,
             laptop: sim.add_host("laptop", LAPTOP),
@@ -103,6 +105,11 @@ impl Cluster {
         update_server.exec(programs.guest(&["update-server"]));
         cluster.publish(crate::image::FIRST_VERSION, true).await;
         cluster
+    }
+
+    /// Whether the image has the service `store`. Otherwise the operator adds it to the running cluster.
+    pub fn ships_store(&self) -> bool {
+        self.0.ships_store
     }
 
     pub fn sim(&self) -> Sim {
@@ -140,7 +147,7 @@ impl Cluster {
         let index = machines.borrow().len();
         let last = u8::try_from(index + 1).expect("at most 255 machines");
         let host = sim.add_host(format!("m{index}"), Ipv4Addr::new(192, 0, 2, last));
-        let machine = Machine::new(sim, (index, host), programs, trace, listeners);
+        let machine = Machine::new(sim, (index, host), self.ships_store(), programs, trace, listeners);
         machines.borrow_mut().push(machine.clone());
         machine.power_on();
         machine

@@ -46,7 +46,7 @@ const PROFILES: [(&str, &str); 9] = profiles![
 ];
 /// A service for profile trials and placement. It never gets ready with the argument `--fail`.
 pub const ECHO_PROFILE: &str = include_str!("../echo.toml");
-const STORE_PROFILE: &str = include_str!("../store.toml");
+pub const STORE_PROFILE: &str = include_str!("../store.toml");
 
 pub struct Release {
     pub root: Vec<u8>,
@@ -74,8 +74,8 @@ pub fn boot_disk() -> BootDisk {
     BootDisk { disk: "/disk".into(), esp: ESP.into(), rootfs_a, rootfs_b, data: DATA.into() }
 }
 
-/// Replaces the host's disk with a release and a blank data partition.
-pub(crate) fn flash(host: &Host, version: &str) {
+/// Replaces the host's disk with a release and a blank data partition. Without the store's profile, the operator adds it.
+pub(crate) fn flash(host: &Host, version: &str, has_store: bool) {
     let release = Release::new(version, true);
     host.remove("/disk");
     let esp = Memory(RefCell::new(empty_esp()));
@@ -91,9 +91,8 @@ pub(crate) fn flash(host: &Host, version: &str) {
     let owner = wallet(&OWNER).public_key().address();
     let config = format!("owner.wallet = \"{owner}\"\nupdate.url = \"http://{UPDATE_SERVER}\"\n");
     host.write(orama_config::PATH, config);
-    for (name, text) in
-        PROFILES.into_iter().chain([("echo.toml", ECHO_PROFILE), ("store.toml", STORE_PROFILE)])
-    {
+    let store = has_store.then_some(("store.toml", STORE_PROFILE));
+    for (name, text) in PROFILES.into_iter().chain([("echo.toml", ECHO_PROFILE)]).chain(store) {
         // Without pauses between its waves, more of a rollout meets the faults.
         let text = text.replace("[overlay]\n", "[updates]\nwave_pause_minutes = 0\n[overlay]\n");
         host.write(&format!("/etc/orama/policies/{name}"), text);

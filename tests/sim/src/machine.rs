@@ -58,6 +58,8 @@ struct Inner {
     sim: Sim,
     host: Host,
     index: usize,
+    /// Whether its image has the store's profile.
+    has_store: bool,
     programs: Programs,
     trace: Trace,
     listeners: Listeners,
@@ -89,15 +91,17 @@ impl Machine {
     pub(crate) fn new(
         sim: &Sim,
         (index, host): (usize, Host),
+        has_store: bool,
         programs: &Programs,
         trace: &Trace,
         listeners: &Listeners,
     ) -> Self {
-        image::flash(&host, FIRST_VERSION);
+        image::flash(&host, FIRST_VERSION, has_store);
         Self(Rc::new(Inner {
             sim: sim.clone(),
             host,
             index,
+            has_store,
             programs: programs.clone(),
             trace: trace.clone(),
             listeners: Rc::clone(listeners),
@@ -145,7 +149,7 @@ impl Machine {
         self.power_cut();
         self.unmount();
         self.0.os_release.take();
-        image::flash(&self.0.host, version);
+        image::flash(&self.0.host, version, self.0.has_store);
     }
 
     /// While it runs.

@@ -1,6 +1,7 @@
 //! What the operator sets out to do, as the commands of the manual. Operations overlap, except that one operator does not
 //! give two contradicting orders on the same subject at once.
 
+mod declared;
 mod disruptions;
 mod home;
 mod members;
@@ -26,6 +27,7 @@ use crate::operator::{Command, Ended, Operator, advice};
 use crate::schedule::Dice;
 use crate::world::World;
 
+pub use declared::EXTRA;
 pub use mishaps::FORK_PATHS;
 
 /// How long a command waits by itself; the operator then runs it again.
@@ -58,6 +60,7 @@ actions! {
     SnapshotInOutage = "snapshot in an outage", 1;
     Move = "new addresses", 2;
     MoveService = "service move", 5;
+    AddService = "service add", 4;
     LostLaptop = "lost laptop", 1;
     UnattendedUpdate = "unattended update", 1;
     ForgottenPause = "forgotten pause", 1;
@@ -78,6 +81,8 @@ enum Subject {
     Laptop,
     /// Of the store.
     Home,
+    /// The service that is added and removed.
+    Extra,
 }
 
 struct Claim(Rc<RefCell<BTreeSet<Subject>>>, Subject);
@@ -114,7 +119,7 @@ impl Operations {
                 .chain(FORK_PATHS)
                 .chain(rollout::PATHS)
                 .chain(home::PATHS)
-                .chain([WITHDRAWAL]),
+                .chain([WITHDRAWAL, declared::REMOVAL]),
         );
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (active, claimed, workers, counter) = Default::default();
@@ -160,6 +165,7 @@ impl Operations {
             }
             Operation::Move => self.change_addresses(dice).await,
             Operation::MoveService => self.move_store(dice).await,
+            Operation::AddService => self.add_and_remove(dice).await,
             Operation::LostLaptop => self.lose_laptop(dice).await,
         };
         self.active.set(self.active.get() - 1);

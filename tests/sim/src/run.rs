@@ -67,7 +67,7 @@ fn simulate<F: Future<Output = Result<(), Violation>> + 'static>(
 ) -> io::Result<Summary> {
     let sim = Sim::new(seed)?;
     Ok(sim.clone().run(async move {
-        let world = World::new(Cluster::start(&sim, &programs).await);
+        let world = World::new(Cluster::start(&sim, &programs, seed % 16 < 8).await);
         let trace = world.trace();
         trace.set_verbose(is_verbose);
         let (checks, operator) = (Checks::start(&world.cluster, &world.ledger), Operator::new(&world));

@@ -140,6 +140,16 @@ fn the_store_keeps_its_writes_through_a_move_and_the_leave_of_its_home() {
     );
 }
 
+/// The image of seed 8 lacks the store.
+#[test]
+fn services_that_were_added_to_the_running_cluster_outlast_a_power_cut_and_a_restored_disk() {
+    let steps = "10:service-add:1,20:power-cut-of-all-nodes:0,200:recent-snapshot:3,210:service-add:2";
+    let summary = run(&format!("--seed 8 --nodes 3 --play {steps}"));
+    assert_eq!(summary.failure, None, "{}", summary.story);
+    assert!(summary.story.contains("store.toml --approve"), "{}", summary.story);
+    assert_reached(&summary, &["service add", "removes a service that was added", "accepts a restored home"]);
+}
+
 #[test]
 fn a_restored_home_stays_closed_until_the_owner_accepts_the_loss() {
     let summary = play_on(3, &["10:recent-snapshot:3"]);
@@ -147,7 +157,7 @@ fn a_restored_home_stays_closed_until_the_owner_accepts_the_loss() {
     assert_alarm_clears(&summary, "home-store");
 }
 
-/// The new node must not count the worker as a voter. The check at the end of the run requires all five voters.
+/// The check at the end of the run requires all five voters.
 #[test]
 fn a_node_that_joins_after_a_demotion_becomes_a_voter() {
     assert_reached(&play_on(5, &["5:demote:1,60:enroll:2"]), &["demote", "enroll"]);

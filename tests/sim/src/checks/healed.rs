@@ -12,6 +12,7 @@ use orama_protocol::sites::COMMITTEE_SIZE;
 use super::world::{Disk, GATEWAY, GUARDIAN, Node, REGISTRY, World};
 use super::{Verdict, Violation, keys, list, require};
 use crate::ledger::{Entry, Harm, Outcome, Request};
+use crate::operations::EXTRA;
 
 pub fn members(world: &World) -> Vec<&Node> {
     world.enrolled().filter(|node| !world.is_removed(node) && !world.suffers(node, Harm::Loss)).collect()
@@ -55,6 +56,12 @@ pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
     // The other kinds name their targets, and need not reach a later node.
     for kind in ["settings", "roles", "rotation", "checkpoint"] {
         agree(&members, &format!("{kind} statement"), |node| node.statements.get(kind))?;
+    }
+    for &node in &members {
+        let table = format!("[declaration.{EXTRA}]");
+        let is_declared = node.statements.get("settings").is_some_and(|(_, body)| body.contains(&table));
+        let is_right = node.live.runs_extra == (is_declared && node.secrets.has_cluster_secret);
+        require!(is_right, "service", [node], "{node} runs {EXTRA} or not, contrary to its settings");
     }
     let rollout = report.and_then(|report| report.rollout.as_ref());
     if !rollout.is_some_and(|it| it.releases.iter().any(|release| release.stopped.is_some())) {

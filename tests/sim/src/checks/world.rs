@@ -19,6 +19,7 @@ use crate::cluster::Cluster;
 use crate::image::DATA;
 use crate::ledger::{Entry, Harm, Injected, Ledger, Outcome, Request};
 use crate::machine::{Header, Machine};
+use crate::operations::EXTRA;
 use crate::store::STORE;
 
 pub const GUARDIAN: &str = "vault-guardian";
@@ -112,6 +113,7 @@ pub struct Live {
     /// The process id of each running service.
     pub services: BTreeMap<&'static str, Pid>,
     pub runs_store: bool,
+    pub runs_extra: bool,
     /// The keys of the peers on its interface.
     pub mesh: BTreeSet<[u8; 32]>,
 }
@@ -369,6 +371,7 @@ impl World {
                     version: machine.version(),
                     services: SERVICES.into_iter().filter_map(running).collect(),
                     runs_store: services.contains_key(STORE),
+                    runs_extra: services.contains_key(EXTRA),
                     mesh: host.mesh(|mesh| mesh.iter().flat_map(|mesh| mesh.peers.keys().copied()).collect()),
                 },
                 Disk::Erased | Disk::Damaged(_) => Live::default(),

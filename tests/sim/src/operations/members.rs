@@ -42,7 +42,14 @@ impl Operations {
             return self.operator.fail("a command does not finish", format!("genesis: {}", ended.error));
         }
         self.operator.members.borrow_mut().insert(first.index());
-        for number in 1..self.nodes {
+        let store_comes_at = (!self.world.cluster.ships_store()).then(|| 1 + dice.below(self.nodes));
+        for number in 1..=self.nodes {
+            if store_comes_at == Some(number) {
+                self.add_store(dice).await;
+            }
+            if number == self.nodes {
+                return;
+            }
             let is_worker = number >= self.nodes.saturating_sub(workers).max(3);
             if self.enroll(&self.world.add_machine(), is_worker, dice).await.is_none() {
                 return;
