@@ -33,8 +33,8 @@ fn hand_over(here: &OwnedFd, uid: u32, gid: u32) -> io::Result<()> {
     if (status.st_uid, status.st_gid) == (uid, gid) {
         return Ok(());
     }
-    // Root's and empty is what we have made ourselves, now or before a power cut. Anything else is not ours to give.
-    if status.st_uid != 0 || !is_empty(here)? {
+    // An empty folder is one that the agent has made, perhaps for an earlier service of this name. Files are not ours to give.
+    if !is_empty(here)? {
         return Err(io::Error::other(format!(
             "it belongs to uid {} gid {}, not to uid {uid} gid {gid}",
             status.st_uid, status.st_gid
