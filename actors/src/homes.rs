@@ -21,6 +21,7 @@ pub(crate) use self::witness::routes;
 use crate::describe;
 use crate::facts::Facts;
 use crate::facts::copies::{Copies, DiskCheck, Folder, Hold, StoredCopies};
+use crate::facts::standing::Standing;
 use crate::state_file::StateFile;
 use crate::supervise::lock;
 
@@ -219,7 +220,6 @@ async fn load(facts: &Facts, volume_root: &Path) -> Result<(), String> {
 /// Returns if the file cannot be read, so that the supervisor starts it again.
 async fn follow(facts: &Facts, volume_root: &Path) {
     let (mut node, mut profiles, mut held_since) = (facts.watch(), facts.watch_profiles(), BTreeMap::new());
-    let mut declared = Vec::new();
     while node.wait_for(|node| node.volume_ready).await.is_ok() {
         if let Err(why) = load(facts, volume_root).await {
             // The boot does not wait for this hold.
@@ -230,7 +230,6 @@ async fn follow(facts: &Facts, volume_root: &Path) {
             return facts.set_alarm(UNREADABLE_ALARM, &text);
         }
         facts.clear_alarm(UNREADABLE_ALARM);
-        forget_removed(facts, &mut declared).await;
         let mut pause = LOOK_EVERY;
         for policy in unshared(facts) {
             let followed = follow_home(facts, volume_root, &policy).await;
@@ -241,27 +240,11 @@ async fn follow(facts: &Facts, volume_root: &Path) {
     }
 }
 
-/// Forgets the folders of the services that the owner has removed since the last call, so that a later service with the
-/// same name is not held for their data. If the node fails first, that service needs `orama service accept`.
-async fn forget_removed(facts: &Facts, declared: &mut Vec<String>) {
-    let now =
-        unshared(facts).into_iter().map(|it| it.name.clone()).filter(|it| facts.is_declared(it)).collect();
-    for name in std::mem::replace(declared, now).iter().filter(|name| facts.policy(name).is_none()) {
-        let forget = |copies: &mut Copies| {
-            copies.stored.services.remove(name);
-            copies.missing.remove(name);
-            copies.chosen.remove(name);
-        };
-        if let Err(why) = edit(facts, forget).await {
-            tracing::warn!(service = name, "cannot forget the folder of a removed service: {why}");
-        }
-    }
-}
-
 /// Does what the owner's record asks of this node. Returns false while that has to wait for the service's stop.
 async fn follow_home(facts: &Facts, volume_root: &Path, policy: &Policy) -> Result<bool, String> {
     let (name, data, copies) = (&policy.name, folder_of(policy), facts.copies());
-    if copies.check == DiskCheck::Pending || facts.check_running().is_err() {
+    let is_refused = facts.standing(name).is_some_and(Standing::is_refused);
+    if is_refused || copies.check == DiskCheck::Pending || facts.check_running().is_err() {
         return Ok(true);
     }
     if facts.run(name).is_some() && !copies.stored.services.contains_key(name) {

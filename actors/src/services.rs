@@ -29,12 +29,13 @@ mod aside;
 pub mod order;
 mod stop;
 mod supervised;
+mod table;
 
 pub use aside::follow_data_commands;
 pub(crate) use stop::{drain, stop_all};
 pub use supervised::Supervised;
 #[cfg(test)]
-pub(crate) use supervised::Table;
+pub(crate) use table::Table;
 
 crate::facts::claim_publisher!(Services);
 
@@ -296,7 +297,7 @@ impl ServicesActor {
             gateway.for_each(|gateway| gateway.after.retain(|name| name != REGISTRY));
         }
         for name in order::may_start(&order, requested, &settled) {
-            let Some(supervised::Entry { plan, link, .. }) = self.services.table.get(&name) else { continue };
+            let Some(table::Entry { plan, link, .. }) = self.services.table.get(&name) else { continue };
             if waits(&plan, facts) || !facts.may_run(&name) {
                 continue;
             }

@@ -20,11 +20,11 @@ use orama_protocol::routes::{SERVING, SETTINGS};
 use orama_protocol::statement::Progress;
 
 pub use self::inventory::own_data;
-use self::machine::Replies;
+use self::machine::{Decision, Replies};
 use self::view::View;
 use crate::facts::Facts;
-use crate::facts::list::Standing;
 use crate::facts::placement::ServingNodes;
+use crate::facts::standing::Standing;
 use crate::state_file::StateFile;
 use crate::{describe, peers};
 
@@ -70,6 +70,7 @@ async fn follow(facts: &Facts, volume_root: &Path) {
     let mut stored = stored.unwrap_or_default();
     // After a restart of this loop, the published record may be newer than a file that could not be written.
     let mut record = facts.serving_record().unwrap_or_else(|| stored.clone());
+    record.proposed.clear();
     facts.publish_serving_record(PUBLISHER, record.clone());
     while view::bound_services(facts).is_empty() && profiles.changed().await.is_ok() {}
     wait_for_settings(facts).await;
@@ -77,16 +78,8 @@ async fn follow(facts: &Facts, volume_root: &Path) {
     loop {
         let mut is_settled = true;
         if let Some(view) = View::of(facts) {
-            let mut decided = machine::decide(&record, &view, &Replies::default());
-            if decided.is_none() {
-                publish_destinations(facts, &record, &view);
-                decided = decide_with_peers(&record, &view, record_of).await;
-            }
-            is_settled = decided.is_some();
-            record = decided.unwrap_or(record);
+            Decision { record, is_complete: is_settled } = decide(facts, &record, &view, record_of).await;
             unknown_since = (!is_settled).then(|| unknown_since.unwrap_or_else(orama_runtime::now));
-            facts.publish_serving_record(PUBLISHER, record.clone());
-            publish_destinations(facts, &record, &view);
             let is_overdue = unknown_since.is_some_and(|it| orama_runtime::elapsed(it) > SETTINGS_LIMIT);
             for service in view.services.keys() {
                 // No placement would help a service that is refused or removed.
@@ -133,20 +126,30 @@ async fn wait_for_settings(facts: &Facts) {
 /// A node's record, and whether that node runs a release before 0.6.
 type Reply = (ServingNodes, bool);
 
-/// Asks the witnesses, and the other nodes too if that is not enough.
-async fn decide_with_peers(
+/// Decides and publishes the record. It asks the witnesses only if it must, and then the other nodes only if it must.
+async fn decide(
+    facts: &Facts,
     record: &ServingNodes,
     view: &View,
     record_of: impl AsyncFn(Ipv4Addr) -> Option<Reply> + Copy,
-) -> Option<ServingNodes> {
-    let (witnesses, are_older): (_, Vec<bool>) = ask(&view.witnesses, record_of).await.into_iter().unzip();
-    let mut replies =
-        Replies { witnesses, has_older_witness: are_older.contains(&true), ..Replies::default() };
-    if let Some(decided) = machine::decide(record, view, &replies) {
-        return Some(decided);
+) -> Decision {
+    let (record, mut replies) = (machine::with_proposals(record, view), Replies::default());
+    let mut decision = machine::decide(&record, view, &replies);
+    for (nodes, are_witnesses) in [(&view.witnesses, true), (&view.others, false)] {
+        if decision.is_complete {
+            break;
+        }
+        facts.publish_serving_record(PUBLISHER, record.clone());
+        publish_destinations(facts, &record, view);
+        for (reply, is_older) in ask(nodes, record_of).await {
+            replies.has_older_node |= is_older;
+            if are_witnesses { &mut replies.witnesses } else { &mut replies.others }.push(reply);
+        }
+        decision = machine::decide(&record, view, &replies);
     }
-    replies.others.extend(ask(&view.others, record_of).await.into_iter().map(|(record, _)| record));
-    machine::decide(record, view, &replies)
+    facts.publish_serving_record(PUBLISHER, machine::with_proposals(&decision.record, view));
+    publish_destinations(facts, &decision.record, view);
+    decision
 }
 
 /// Returns the replies of the nodes that answer.
@@ -157,13 +160,14 @@ async fn ask(nodes: &[Ipv4Addr], record_of: impl AsyncFn(Ipv4Addr) -> Option<Rep
 async fn record_of(node: Ipv4Addr) -> Option<Reply> {
     let record = peers::request(node, SERVING).send::<ServingNodes>().await.ok()?;
     let is_older = record.is_none();
-    if let Some(record) = record.filter(|record| !record.services.is_empty()) {
+    let record = record.unwrap_or_default();
+    if !record.services.is_empty() {
         return Some((record, is_older));
     }
     // A node without any choice, as one of an earlier release, still tells which settings it has.
     let progress = peers::request(node, SETTINGS).send::<Progress>().await.ok()?;
     let revision = progress.map_or(0, |it| it.sequence);
-    Some((ServingNodes { revision, ..ServingNodes::default() }, is_older))
+    Some((ServingNodes { revision, ..record }, is_older))
 }
 
 /// Runs `work` on a blocking thread, and logs its failure.

@@ -41,7 +41,7 @@ use self::profile::{Profile, ProfileReport};
 use self::store::{Files, KEPT_FILE, profile_file};
 use crate::describe;
 use crate::facts::Facts;
-use crate::facts::list::Standing;
+use crate::facts::standing::Standing;
 use crate::lifecycle::Load;
 use crate::lifecycle::machine::Phase;
 use crate::ports::{BootPartition, Console, Uplink};

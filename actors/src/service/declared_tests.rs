@@ -3,7 +3,7 @@
 use std::fs;
 
 use orama_config::settings::Document;
-use orama_config::settings::declarations::{Declaration, resolve};
+use orama_config::settings::declarations::{Declaration, data_folder, resolve};
 use orama_config::statement::Authority;
 use orama_policy::{Policy, Sets};
 use orama_protocol::profiles::{ProfileChange, ReleaseProfile};
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::facts::Facts;
-use crate::facts::list::Standing;
+use crate::facts::standing::Standing;
 use crate::settings::Shipped;
 use crate::trials::MeshPeers;
 use crate::trials::tests::{Running, until};
@@ -160,7 +160,6 @@ async fn a_service_comes_and_goes_without_disturbing_another_and_leaves_nothing(
     assert!(
         !fs::read_to_string(node.volume.path().join("agent/profile-shop.json")).unwrap().contains("hunter2")
     );
-    until("its folder is forgotten", || node.facts().copies().stored.services.is_empty()).await;
     assert_eq!(node.pid("app").await, app);
     node.house.stop_all().await;
 }
@@ -169,7 +168,9 @@ async fn a_service_comes_and_goes_without_disturbing_another_and_leaves_nothing(
 async fn it_runs_only_with_the_signers_approval_and_outlasts_a_change_of_signers() {
     let node = Node::new().await;
     node.hears("", &[shop("")], OTHER_SIGNER).await;
-    assert!(node.refusal().await.contains("has 0 of the 1 signatures"));
+    assert!(
+        node.refusal().await.contains("has 0 of the 1 signatures") && node.facts().displaced().is_empty()
+    );
     node.hears("", &[shop("")], SIGNER).await;
     node.pid("shop").await;
     node.stores("approval").await;
@@ -202,7 +203,22 @@ async fn a_release_keeps_its_user_and_its_name_and_refused_data_is_still_reporte
     let updated = node.reboot((2002, SIGNER)).await;
     assert!(updated.refusal().await.contains("app has the uid 2002"));
     assert!(crate::serving::own_data(updated.facts()).unwrap().contains_key("shop"));
+    assert_eq!(updated.facts().displaced(), ["shop"]);
     futures_util::future::join(node.house.stop_all(), updated.house.stop_all()).await;
+}
+
+#[actix::test]
+async fn the_data_of_a_profile_that_this_release_cannot_read_is_still_reported() {
+    let node = Node::new().await;
+    let declaration = Declaration::new(profile("shop", 2002, "of_a_later_release = 1"), Vec::new());
+    let document = Document::default().with_declaration("shop", Some(declaration)).unwrap();
+    for _ in 0..2 {
+        node.hears_document(&document).await;
+        assert!(node.refusal().await.contains("of_a_later_release"));
+    }
+    assert_eq!(node.facts().policy("shop").unwrap().data_dir(), Some(&data_folder("shop")));
+    assert!(crate::serving::own_data(node.facts()).unwrap().contains_key("shop"));
+    node.house.stop_all().await;
 }
 
 #[actix::test]

@@ -5,8 +5,9 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::facts::list::{Listed, Standing};
+use crate::facts::Listed;
 use crate::facts::publisher::Publisher;
+use crate::facts::standing::Standing;
 use crate::run::Run;
 
 const SHORT_GRACE: Duration = Duration::from_millis(40);

@@ -10,6 +10,7 @@ use orama_sandbox::DataCopies;
 use super::{RestartServiceBecause, ServicesActor, StopService};
 use crate::describe;
 use crate::facts::Facts;
+use crate::facts::standing::Standing;
 use crate::supervise::Link;
 
 /// How often the copies are listed. Polling is needed, since a failed prepare step can leave one at any time.
@@ -74,8 +75,11 @@ async fn perform(
         return Ok(());
     }
     let was_stopped = facts.services().get(&name).is_none_or(|status| status.state == ServiceState::Stopped);
-    let stopped = services.ask(StopService { name: name.clone() }).await;
-    stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
+    // A refused service has neither an actor nor a process.
+    if !facts.standing(&name).is_some_and(Standing::is_refused) {
+        let stopped = services.ask(StopService { name: name.clone() }).await;
+        stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
+    }
     tracing::warn!(service = name, "setting the service's data aside as {new}");
     let moved = blocking(move || copies.switch(wanted.as_deref(), &new)).await;
     let moved = match moved {

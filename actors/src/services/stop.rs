@@ -9,7 +9,7 @@ use orama_protocol::agent::ServiceState;
 
 use super::PUBLISHER;
 use super::order::{self, Node};
-use super::supervised::{Entry, Table};
+use super::table::{Entry, Table};
 use crate::facts::{Draining, Facts};
 use crate::service::{StopInTime, stop_unsupervised};
 use crate::supervise::unless_gone;

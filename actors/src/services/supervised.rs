@@ -2,19 +2,18 @@
 //! declared services in line with the node's list. It outlives the services actor, which alone changes it.
 
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use orama_protocol::profiles::ReleaseProfile;
-use tokio::task::AbortHandle;
 
-use super::order::Node;
+use super::table::{Entry, Table};
 use super::{PUBLISHER, RefusedService, Roster, ServiceLinks, stop};
 use crate::facts::Facts;
-use crate::facts::list::Standing;
+use crate::facts::standing::Standing;
 use crate::ports::Console;
 use crate::service::launch::LaunchThread;
 use crate::service::{self, ServiceActor, ServicePlan};
-use crate::supervise::{GaveUp, INTENSITY, Link, RestartBook, lock, supervise};
+use crate::supervise::{GaveUp, INTENSITY, Link, RestartBook, supervise};
 
 /// A cloneable handle; all clones see the same actors.
 #[derive(Clone)]
@@ -23,19 +22,6 @@ pub struct Supervised {
     pub(super) refused: Vec<RefusedService>,
     /// It is `None` if the caller has started the actors, and then no service can be added.
     supervisor: Option<Rc<Supervisor>>,
-}
-
-/// The actors in start order.
-#[derive(Clone, Default)]
-pub(crate) struct Table(Arc<Mutex<Vec<Entry>>>);
-
-#[derive(Clone)]
-pub(super) struct Entry {
-    /// The plan with which the actor began. No revision changes its name, its user or its dependencies.
-    pub plan: Arc<ServicePlan>,
-    pub link: Link<ServiceActor>,
-    /// The declaration for which the actor was started, and the handle that ends it.
-    declared: Option<(Arc<ReleaseProfile>, AbortHandle)>,
 }
 
 struct Supervisor {
@@ -68,28 +54,6 @@ impl Supervisor {
     }
 }
 
-impl Table {
-    pub(crate) fn of(roster: &Roster, links: &ServiceLinks) -> Self {
-        let entry = |plan: &Arc<ServicePlan>| {
-            Some(Entry { plan: Arc::clone(plan), link: links.get(&plan.name)?.clone(), declared: None })
-        };
-        Self(Arc::new(Mutex::new(roster.plans.iter().filter_map(entry).collect())))
-    }
-
-    pub(super) fn entries(&self) -> Vec<Entry> {
-        lock(&self.0).clone()
-    }
-
-    pub(super) fn get(&self, name: &str) -> Option<Entry> {
-        lock(&self.0).iter().find(|entry| entry.plan.name == name).cloned()
-    }
-
-    pub(super) fn order(&self) -> Vec<Node> {
-        let node = |Entry { plan, .. }: &Entry| Node { name: plan.name.clone(), after: plan.after.clone() };
-        lock(&self.0).iter().map(node).collect()
-    }
-}
-
 impl Supervised {
     /// Starts one supervised actor for each service of the release.
     pub fn start(
@@ -107,8 +71,8 @@ impl Supervised {
             console: Arc::clone(console),
             escalate: Rc::new(escalate),
         });
-        let entries = roster.plans.iter().map(|plan| supervisor.start(Arc::clone(plan), None));
-        let table = Table(Arc::new(Mutex::new(entries.collect())));
+        let table = Table::default();
+        roster.plans.iter().for_each(|plan| table.push(supervisor.start(Arc::clone(plan), None)));
         stop::offer_direct_stop(table.clone(), &supervisor.links.facts);
         Self { table, refused: roster.refused.clone(), supervisor: Some(supervisor) }
     }
@@ -133,7 +97,7 @@ impl Supervised {
                 let _ = link.tell(service::Stop { why: "it was removed".into() });
             } else if standing.is_none() {
                 task.abort();
-                lock(&self.table.0).retain(|entry| entry.plan.name != plan.name);
+                self.table.remove(&plan.name);
                 supervisor.restarts.tasks().remove(&task_name(&plan.name));
                 facts.forget_service(PUBLISHER, &plan.name);
             }
@@ -144,7 +108,7 @@ impl Supervised {
                 added.push(it.release.service.clone());
                 let entry =
                     supervisor.start(Arc::new(ServicePlan::from_policy(&it.active.policy)), Some(it.release));
-                lock(&self.table.0).push(entry);
+                self.table.push(entry);
             }
         }
         added

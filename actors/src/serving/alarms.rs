@@ -15,7 +15,7 @@ pub(super) fn text(service: &str, record: &ServingNodes, view: &View, is_overdue
     let Some(holder) = known(service, record, view) else {
         return is_overdue.then(|| {
             let accept = format!("`orama service accept {service} --node NODE`");
-            let choose = if has_own_data { format!(", or choose the copy with {accept}") } else { String::new() };
+            let choose = if has_own_data { format!(", or name the node that has the data with {accept}") } else { String::new() };
             format!(
                 "this node closes connections to {service}, as the other nodes have not told it which copy serves \
                  them; start and unlock those that are off, remove those that are lost{choose}"

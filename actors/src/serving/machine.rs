@@ -5,7 +5,7 @@
 //!    all settings since.
 //! 3. The control plane has a choice: that one.
 //! 4. Nobody has one: the node of the data that the service uses, or else the first, which is the one that
-//!    releases before 0.6 preferred. For a service with data, every node must have said that it has none.
+//!    releases before 0.6 preferred. For a service with data, no other node may know or propose another.
 
 use std::collections::BTreeMap;
 
@@ -17,24 +17,44 @@ use crate::facts::placement::{Holder, ServingNodes};
 pub(super) struct Replies {
     pub witnesses: Vec<ServingNodes>,
     pub others: Vec<ServingNodes>,
-    /// Whether a witness runs a release before 0.6, and so sends connections to the first node.
-    pub has_older_witness: bool,
+    /// Whether one of them runs a release before 0.6, and so sends connections to the first node.
+    pub has_older_node: bool,
 }
 
-/// Whether the node may have missed settings that chose a node, and were replaced by later ones.
+pub(super) struct Decision {
+    pub record: ServingNodes,
+    /// It is false if a service has to wait for the replies of more nodes.
+    pub is_complete: bool,
+}
+
+/// Whether the node may have missed settings that chose a node, and were replaced by later ones. A new node has
+/// missed the first settings too, which may have turned off a service that has a home.
 fn has_missed_settings(record: &ServingNodes, view: &View) -> bool {
-    record.revision.saturating_add(1) < view.revision
+    let is_new = record.revision == 0 && record.services.is_empty();
+    record.revision.saturating_add(u64::from(!is_new)) < view.revision
 }
 
-/// Whether no node can know of another home. A majority would not show that: it may consist of new nodes, and a node
-/// that has missed a promotion takes the wrong nodes for the control plane. A worker can object, but not choose.
+/// Whether this node may make `home` the service's first one: every other node has answered, and none knows or proposes
+/// another. A majority would not show that, since it may consist of new nodes, and a node that has missed a promotion
+/// takes the wrong nodes for the control plane. Fewer answers are enough if one of them already uses that home.
 fn is_unopposed(service: &str, home: &Holder, view: &View, replies: &Replies) -> bool {
     let all = || replies.witnesses.iter().chain(&replies.others);
     let agrees = |reply: &ServingNodes| {
-        reply.revision <= view.revision && reply.services.get(service).is_none_or(|it| it == home)
+        let mut named = [&reply.services, &reply.proposed].into_iter().filter_map(|it| it.get(service));
+        reply.revision <= view.revision && named.all(|it| it == home)
     };
-    all().all(agrees)
-        && (replies.has_older_witness || all().count() == view.witnesses.len() + view.others.len())
+    let is_in_use = replies.has_older_node || all().any(|reply| reply.services.contains_key(service));
+    all().all(agrees) && (is_in_use || all().count() == view.witnesses.len() + view.others.len())
+}
+
+/// Returns the record with the first homes that this node would choose. It publishes them before it asks, so of two
+/// nodes that would choose differently at the same time, at least one sees the other's proposal.
+pub(super) fn with_proposals(record: &ServingNodes, view: &View) -> ServingNodes {
+    let propose = |(name, spread): (&String, &Spread)| {
+        let is_open = spread.has_own_data && !spread.is_per_node && known(name, record, view).is_none();
+        Some((name.clone(), first(spread, &record.services).filter(|_| is_open)?.clone()))
+    };
+    ServingNodes { proposed: view.services.iter().filter_map(propose).collect(), ..record.clone() }
 }
 
 /// Applies the first two rules.
@@ -45,18 +65,22 @@ pub(super) fn known<'a>(service: &str, record: &'a ServingNodes, view: &'a View)
     spread.chosen.as_ref().or(kept)
 }
 
-/// Returns the new record, or `None` if that takes the `replies` of more nodes.
-pub(super) fn decide(record: &ServingNodes, view: &View, replies: &Replies) -> Option<ServingNodes> {
+/// Returns the new record. `record` must come from [`with_proposals`].
+pub(super) fn decide(record: &ServingNodes, view: &View, replies: &Replies) -> Decision {
     // A witness with later settings knows a placement that this node does not.
     let mut records =
         Vec::from_iter(replies.witnesses.iter().filter(|reply| reply.revision <= view.revision));
     records.push(record);
     let has_majority = 2 * records.len() > view.witnesses.len() + 1;
-    let mut services: BTreeMap<String, Holder> = BTreeMap::new();
+    // A service that a rollback has taken away returns to its data with the next update.
+    let mut services = record.services.clone();
+    services.retain(|name, _| !view.services.contains_key(name));
+    let mut undecided = Vec::new();
     // A service comes before those that follow it.
     let mut spreads = Vec::from_iter(&view.services);
     spreads.sort_by_key(|(_, spread)| spread.follows.len());
-    for (name, spread) in spreads.into_iter().filter(|(_, spread)| !spread.is_per_node) {
+    for (name, spread) in spreads.into_iter().filter(|(_, spread)| !spread.is_per_node && !spread.is_leaving)
+    {
         let needs_none = spread.candidates.is_empty() || spread.is_interchangeable;
         // A service that is away while the owner chooses its data returns to that data.
         if spread.is_interchangeable && spread.follows.iter().any(|it| view.services[it].chosen.is_some()) {
@@ -65,18 +89,29 @@ pub(super) fn decide(record: &ServingNodes, view: &View, replies: &Replies) -> O
         let holder = match known(name, record, view) {
             Some(holder) => Some(holder),
             None if needs_none && !has_missed_settings(record, view) => None,
-            None if !has_majority => return None,
+            None if !has_majority => {
+                let record = ServingNodes { proposed: BTreeMap::new(), ..record.clone() };
+                return Decision { record, is_complete: false };
+            }
             None if needs_none => reported(name, &records),
             None => {
-                let is_free =
-                    |home: &&Holder| !spread.has_own_data || is_unopposed(name, home, view, replies);
-                Some(reported(name, &records).or_else(|| first(spread, &services).filter(is_free))?)
+                let is_free = |home: &&Holder| match spread.has_own_data {
+                    true => {
+                        record.proposed.get(name) == Some(home) && is_unopposed(name, home, view, replies)
+                    }
+                    false => spread.follows.iter().all(|owner| !undecided.contains(&owner)),
+                };
+                let holder = reported(name, &records).or_else(|| first(spread, &services).filter(is_free));
+                undecided.extend(holder.is_none().then_some(name));
+                holder
             }
         };
         let entry = holder.map(|holder| (name.clone(), holder.clone()));
         services.extend(entry);
     }
-    Some(ServingNodes { revision: view.revision.max(record.revision), services })
+    let record =
+        ServingNodes { revision: view.revision.max(record.revision), services, proposed: BTreeMap::new() };
+    Decision { record, is_complete: undecided.is_empty() }
 }
 
 /// Returns the most common choice among the records with the latest settings.

@@ -206,18 +206,19 @@ impl Cluster {
         let running = Vec::from_iter(running.map(|(last, _)| *last));
         for last in running.iter().chain(&running) {
             let view = self.view(*last);
-            let record_of = async |node: Ipv4Addr| {
-                let node = Some(&self.nodes[&node.octets()[3]]).filter(|node| !node.is_off)?;
-                Some((node.record.clone(), node.is_older))
-            };
-            let record = &self.nodes[last].record;
-            let decided = machine::decide(record, &view, &Replies::default())
-                .or_else(|| decide_with_peers(record, &view, record_of).now_or_never().unwrap());
-            let node = self.node(*last);
-            node.record = decided.unwrap_or_else(|| node.record.clone());
-            node.facts.publish_serving_record(PUBLISHER, node.record.clone());
-            publish_destinations(&node.facts, &node.record, &view);
+            self.decide_at(*last, &view);
         }
+    }
+
+    fn decide_at(&mut self, last: u8, view: &View) {
+        let record_of = async |node: Ipv4Addr| {
+            let node = Some(&self.nodes[&node.octets()[3]]).filter(|node| !node.is_off)?;
+            let proposed = node.facts.serving_record().unwrap_or_default().proposed;
+            Some((ServingNodes { proposed, ..node.record.clone() }, node.is_older))
+        };
+        let Node { facts, record, .. } = &self.nodes[&last];
+        let decision = decide(facts, record, view, record_of).now_or_never().unwrap();
+        self.node(last).record = decision.record;
     }
 
     /// Returns the nodes to which this one sends the service's connections.
@@ -477,6 +478,68 @@ async fn a_first_home_is_chosen_once_every_node_has_answered() {
 }
 
 #[actix::test]
+async fn a_service_that_waits_for_its_first_home_closes_no_other() {
+    let mut cluster = Cluster::default();
+    cluster.run("disable declared").await;
+    for last in [2, 3, 4] {
+        cluster.join(last).await;
+    }
+    cluster.node(4).is_off = true;
+    for command in ["enable declared", "enable static", "enable cache"] {
+        cluster.run(command).await;
+    }
+    cluster.join(1).await;
+    assert_eq!(["declared", "db", "web"].map(|it| cluster.reached(it)), [vec![], vec![2], vec![2]]);
+}
+
+#[actix::test]
+async fn a_home_outlasts_a_rollback_that_takes_its_service_away() {
+    let mut cluster = Cluster::of(&[2, 3]).await;
+    for last in [2, 3] {
+        let mut view = cluster.view(last);
+        view.services.remove("declared");
+        cluster.decide_at(last, &view);
+    }
+    cluster.join(1).await;
+    assert_eq!(cluster.reached("declared"), [2]);
+}
+
+#[actix::test]
+async fn the_only_control_plane_node_of_an_updated_cluster_does_not_wait_for_a_dead_worker() {
+    let mut cluster = Cluster { workers: [id(2), id(3)].into(), ..Cluster::default() };
+    (1..=3).for_each(|last| cluster.add(last));
+    (cluster.node(2).is_older, cluster.node(3).is_off) = (true, true);
+    cluster.decide();
+    assert_eq!(cluster.reached_from(1, "db"), [1]);
+}
+
+#[actix::test]
+async fn nodes_that_see_different_members_do_not_choose_different_homes() {
+    let mut cluster = Cluster::default();
+    [2, 3].into_iter().for_each(|last| cluster.add(last));
+    let without_newcomer = cluster.view(3);
+    cluster.add(1);
+    // Node 2 has published its proposal, and waits for a reply.
+    let (with_newcomer, asking) = (cluster.view(2), cluster.node(2));
+    asking.facts.publish_serving_record(PUBLISHER, machine::with_proposals(&asking.record, &with_newcomer));
+    cluster.decide_at(3, &without_newcomer);
+    assert_eq!(cluster.node(3).record.services, BTreeMap::new());
+    cluster.decide();
+    assert_eq!(cluster.reached("db"), [1]);
+}
+
+#[actix::test]
+async fn a_node_that_joins_while_a_service_is_disabled_learns_its_home() {
+    let mut cluster = Cluster::of(&[3]).await;
+    cluster.run("disable db").await;
+    cluster.add(1);
+    cluster.send_settings().await;
+    cluster.leave(3);
+    cluster.run("enable db").await;
+    assert_eq!(cluster.reached("db"), [0; 0]);
+}
+
+#[actix::test]
 async fn a_service_beside_another_copy_is_named_and_one_beside_none_fails_over() {
     let mut cluster = Cluster::of(&[1, 2, 3]).await;
     cluster.place("web", &[3]).await;
@@ -550,8 +613,11 @@ async fn a_lying_witness_changes_no_stored_choice_and_is_outvoted_at_a_new_node(
     let liar = Holder { node_id: id(1), public_key: cluster.node(1).key.clone() };
     cluster.run("enable db").await;
     for (newcomer, revision) in [(4, cluster.revision), (5, u64::MAX)] {
-        cluster.node(1).record =
-            ServingNodes { revision, services: [("db".to_owned(), liar.clone())].into() };
+        cluster.node(1).record = ServingNodes {
+            revision,
+            services: [("db".to_owned(), liar.clone())].into(),
+            ..Default::default()
+        };
         cluster.join(newcomer).await;
         for last in 2..=newcomer {
             assert_eq!(cluster.reached_from(last, "db"), [2], "node {last}");
@@ -602,8 +668,11 @@ async fn the_loop_stores_its_choice_keeps_to_a_stored_one_and_survives_a_failed_
     drop(cluster.view(1));
     let Node { facts, volume, key, .. } = &cluster.nodes[&1];
     let holder = |key: &str| Holder { node_id: id(1), public_key: key.into() };
-    let stored =
-        ServingNodes { revision: 0, services: [("web".to_owned(), holder("an earlier machine"))].into() };
+    let stored = ServingNodes {
+        revision: 0,
+        services: [("web".to_owned(), holder("an earlier machine"))].into(),
+        ..Default::default()
+    };
     FILE.write(volume.path(), &stored).unwrap();
     // The loop reads the file while the members are unknown, and can then not replace it.
     facts.edit_machines(|machines| machines.own_key = None);

@@ -7,6 +7,7 @@ use std::net::Ipv4Addr;
 use orama_policy::State;
 
 use crate::facts::placement::{Assignment, Holder};
+use crate::facts::standing::Standing;
 use crate::facts::{Facts, NodeFacts};
 
 /// How many control-plane nodes are asked. A cluster has as many voters.
@@ -41,6 +42,8 @@ pub(super) struct Spread {
     pub chosen: Option<Holder>,
     pub assignment: Assignment,
     pub has_ports: bool,
+    /// Whether the owner has removed it.
+    pub is_leaving: bool,
     /// The member from which the data was last moved, and the name of the copy that it set aside then.
     pub former_copy: Option<(String, String)>,
 }
@@ -124,6 +127,7 @@ impl Spread {
             chosen,
             assignment,
             has_ports,
+            is_leaving: facts.standing(service) == Some(Standing::Leaving),
         }
     }
 }

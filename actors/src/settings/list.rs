@@ -17,7 +17,7 @@ use super::latest::Latest;
 use super::machine::Machine;
 use super::placement::Shipped;
 use super::profile::Profile;
-use crate::facts::list::Standing;
+use crate::facts::standing::Standing;
 
 impl Machine {
     /// Returns whether the list has changed. `stored` reads a new service's file, and `has_ended` says whether a service
@@ -38,7 +38,7 @@ impl Machine {
 
         let before = self.standings();
         for profile in self.profiles.iter_mut().filter(|profile| profile.standing != Standing::Shipped) {
-            if wanted.get(profile.name()).is_none_or(|it| it.profile != profile.shipped.release.text) {
+            if wanted.get(profile.name()).is_none_or(|it| it.profile != profile.declared_text) {
                 profile.leave();
             }
         }
@@ -67,25 +67,33 @@ impl Machine {
         latest: &Latest,
         stored: impl Fn(&str) -> Stored,
     ) -> Result<(), String> {
+        let mut shipped = self.profiles.iter().filter(|profile| profile.standing == Standing::Shipped);
+        if let Some(other) = shipped.find(|other| declarations::is_in_place_of(&other.shipped.policy, name)) {
+            return Err(format!(
+                "the release's service {} has taken the place of the added {name}",
+                other.name()
+            ));
+        }
         let known = self.profiles.iter().position(|profile| profile.name() == name);
-        match known.map(|index| &self.profiles[index]) {
-            Some(profile) if profile.standing == Standing::Shipped => {
-                return Err(format!("cannot declare {name}: the release has a service of that name"));
-            }
-            Some(profile) if profile.standing == Standing::Declared || profile.is_leaving() => return Ok(()),
-            Some(_) | None => {}
+        if known
+            .map(|index| &self.profiles[index])
+            .is_some_and(|it| it.standing == Standing::Declared || it.is_leaving())
+        {
+            return Ok(());
         }
         let any = self.profiles.first().ok_or("cannot declare a service: the release has none")?;
         let release = declaration.within(name, &any.shipped.release);
-        let resolved = declarations::resolve(&release, &latest.cluster)?;
-        let index = known.unwrap_or_else(|| {
-            let shipped =
-                Shipped { policy: Arc::new(resolved.policy.clone()), release: Arc::new(release.clone()) };
-            self.profiles.push(Profile::declared(shipped, &resolved.approval.to_string(), stored(name)));
-            self.profiles.len() - 1
-        });
-        let verdict = self.judge(&self.profiles[index], (&resolved, &release), declaration);
-        self.profiles[index].admit(verdict.map(|()| resolved.approval.to_string()), latest);
+        let resolved = declarations::resolve(&release, &latest.cluster);
+        let approval = declarations::approval(&release, &latest.cluster).to_string();
+        if known.is_none() {
+            let listed = if resolved.is_ok() { release.clone() } else { declarations::placeholder(&release) };
+            let policy = Arc::new(declarations::resolve(&listed, &latest.cluster)?.policy);
+            let shipped = Shipped { policy, release: Arc::new(listed) };
+            self.profiles.push(Profile::declared(shipped, (&release.text, &approval), stored(name)));
+        }
+        let index = known.unwrap_or(self.profiles.len() - 1);
+        let verdict = resolved.and_then(|it| self.judge(&self.profiles[index], (&it, &release), declaration));
+        self.profiles[index].admit(verdict.map(|()| approval), latest);
         Ok(())
     }
 
@@ -98,7 +106,7 @@ impl Machine {
         if !profile.is_approved() {
             resolved.check_signatures(release, &declaration.signatures)?;
         }
-        let others = self.profiles.iter().filter(|other| other.standing != Standing::Refused);
+        let others = self.profiles.iter().filter(|other| !other.standing.is_refused());
         declarations::check_beside(&resolved.policy, &Vec::from_iter(others.map(|it| &*it.shipped.policy)))
     }
 }

@@ -14,12 +14,15 @@ use super::change::{Change, Kind, Outcome, Stored};
 use super::latest::Latest;
 use super::placement::{Shipped, runs_on_worker};
 use crate::facts::Active;
-use crate::facts::list::{Listed, Standing};
+use crate::facts::Listed;
+use crate::facts::standing::Standing;
 
 #[derive(Clone)]
 pub(super) struct Profile {
     pub shipped: Shipped,
     pub standing: Standing,
+    /// The profile in the service's declaration. `shipped` has a placeholder if this release cannot read it.
+    pub declared_text: String,
     /// Why this node refuses the service's declaration.
     refusal: Option<String>,
     removal: Removal,
@@ -72,6 +75,7 @@ impl Profile {
             active: shipped.unrevised(),
             shipped,
             standing: Standing::Shipped,
+            declared_text: String::new(),
             refusal: None,
             removal: Removal::None,
             pinned,
@@ -82,10 +86,12 @@ impl Profile {
 
     /// Returns a declared service, which is refused until [`Self::admit`]. The file of an earlier service with that name
     /// is ignored.
-    pub fn declared(shipped: Shipped, approval: &str, stored: Stored) -> Self {
-        let mut profile = Self { standing: Standing::Refused, ..Self::new(shipped, None) };
+    pub fn declared(shipped: Shipped, (text, approval): (&str, &str), stored: Stored) -> Self {
+        let mut profile =
+            Self { standing: Standing::Refused, declared_text: text.into(), ..Self::new(shipped, None) };
         if stored.approval.as_deref() == Some(approval) {
             profile.load(stored);
+            profile.standing = Standing::Displaced;
         }
         profile
     }
@@ -108,9 +114,7 @@ impl Profile {
 
     /// Begins the removal of a declared service. A refused one stays refused, so that it gets no rights meanwhile.
     pub fn leave(&mut self) {
-        if self.standing == Standing::Declared {
-            self.standing = Standing::Leaving;
-        }
+        self.standing = if self.standing.is_refused() { Standing::Refused } else { Standing::Leaving };
         if !self.is_leaving() {
             self.removal = Removal::Begun;
         }

@@ -2,63 +2,20 @@
 //! services, and follows the owner's declarations once the volume is open. Nothing else keeps a copy of it. Readers
 //! ask when they need it, and learn of a change from [`Facts::watch_profiles`].
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use orama_policy::{Policy, State};
+use orama_policy::Policy;
 use orama_protocol::agent::ServiceState;
-use orama_protocol::profiles::ReleaseProfile;
 
-use super::profiles::Entry;
+use super::Facts;
+use super::profiles::{Entry, Listed};
 use super::publisher::{self, Publisher};
-use super::{Active, Facts, Profiles};
+use super::standing::Standing;
 use crate::supervise::lock;
 
 /// The alarms `KIND-SERVICE` that can outlast their service's process. Nobody would clear them once it is gone.
 const ALARM_KINDS: [&str; 8] =
     ["aside", "copies", "home", "killed", "left", "profile", "quota", "restore-room"];
-
-/// Why a service is on the list.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
-    Shipped,
-    Declared,
-    /// This node does not accept its declaration. It gets no actor and no rights, but its data is still reported.
-    Refused,
-    /// Its declaration is gone. It stays on the list until its process has ended.
-    Leaving,
-}
-
-/// One service of the list.
-pub(crate) struct Listed {
-    pub release: Arc<ReleaseProfile>,
-    pub active: Active,
-    pub standing: Standing,
-}
-
-impl Standing {
-    pub fn may_run(self) -> bool {
-        matches!(self, Self::Shipped | Self::Declared)
-    }
-}
-
-impl Profiles {
-    /// Returns the services with unshared data among `service` and all that it comes after, directly or not. A
-    /// service that replicates itself gives the same answers on every node, whatever it comes after.
-    pub(super) fn data_of(&self, service: &str) -> Vec<String> {
-        let (mut waiting, mut seen, mut data) = (vec![service.to_owned()], BTreeSet::new(), Vec::new());
-        while let Some(name) = waiting.pop() {
-            let Some(entry) = self.services.get(&name).filter(|_| seen.insert(name.clone())) else {
-                continue;
-            };
-            let policy = &entry.active.get().policy;
-            waiting.extend(policy.after.iter().filter(|_| !policy.is_replicated()).cloned());
-            let counts = policy.state() == State::OneCopy || (name == service && policy.has_unshared_data());
-            data.extend(counts.then_some(name));
-        }
-        data
-    }
-}
 
 impl Facts {
     /// Returns the current profile of each service that may have a process, the release's first and in their start order.
@@ -82,7 +39,14 @@ impl Facts {
             active: active.get().clone(),
             standing: *standing,
         };
-        entries.filter(|entry| entry.standing != Standing::Refused).map(listed).collect()
+        entries.filter(|entry| !entry.standing.is_refused()).map(listed).collect()
+    }
+
+    /// Returns the services that have run before, and that this release refuses.
+    pub(crate) fn displaced(&self) -> Vec<String> {
+        let profiles = self.0.profiles.borrow();
+        let displaced = profiles.services.iter().filter(|(_, entry)| entry.standing == Standing::Displaced);
+        displaced.map(|(name, _)| name.clone()).collect()
     }
 
     pub(crate) fn standing(&self, service: &str) -> Option<Standing> {

@@ -40,6 +40,9 @@ pub(crate) struct ServingNodes {
     /// The sequence number of the last settings that were applied to it.
     pub revision: u64,
     pub services: BTreeMap<String, Holder>,
+    /// The first homes that this node is about to choose, unless another objects. Only replies have them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub proposed: BTreeMap<String, Holder>,
 }
 
 /// A machine with a copy of a service's data. Its key tells it from a later machine with the same id.

@@ -17,9 +17,9 @@ use tokio::sync::watch;
 
 use super::copies::Copies;
 use super::layered::Layered;
-use super::list::{Listed, Standing};
 use super::placement::{Assignment, Holder, Placement, ServingNodes};
 use super::publisher::{self, Publisher};
+use super::standing::Standing;
 use super::{Facts, GATEWAY, Member, REGISTRY};
 use crate::lifecycle::machine::Phase;
 
@@ -49,6 +49,13 @@ pub(super) struct Entry {
     /// The progress of a profile change. `profiles_in_use` adds the fields that `active` and the placement
     /// decide.
     pub progress: ProfileInUse,
+}
+
+/// One service of the node's list.
+pub(crate) struct Listed {
+    pub release: Arc<ReleaseProfile>,
+    pub active: Active,
+    pub standing: Standing,
 }
 
 impl Entry {
@@ -106,6 +113,22 @@ impl Profiles {
         self.services.get(service).is_none_or(|entry| entry.standing.may_run())
             && !self.is_away(node_id, service)
             && self.placement.runs_on(node_id, service)
+    }
+
+    /// Returns the services with unshared data among `service` and all that it comes after, directly or not. A
+    /// service that replicates itself gives the same answers on every node, whatever it comes after.
+    pub(super) fn data_of(&self, service: &str) -> Vec<String> {
+        let (mut waiting, mut seen, mut data) = (vec![service.to_owned()], BTreeSet::new(), Vec::new());
+        while let Some(name) = waiting.pop() {
+            let Some(entry) = self.services.get(&name).filter(|_| seen.insert(name.clone())) else {
+                continue;
+            };
+            let policy = &entry.active.get().policy;
+            waiting.extend(policy.after.iter().filter(|_| !policy.is_replicated()).cloned());
+            let counts = policy.state() == State::OneCopy || (name == service && policy.has_unshared_data());
+            data.extend(counts.then_some(name));
+        }
+        data
     }
 
     fn awaits_serving(&self, service: &str) -> bool {

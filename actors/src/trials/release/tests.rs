@@ -161,6 +161,25 @@ fn a_service_that_an_operator_stops_during_the_trial_is_not_judged() {
 }
 
 #[test]
+fn a_declared_service_counts_as_down_if_it_ran_before_this_release_refused_it() {
+    use crate::facts::publisher::Publisher;
+    use crate::facts::standing::Standing;
+    use crate::facts::{Active, Listed};
+
+    let listed = |(name, standing): (&str, _)| {
+        let text =
+            format!("version = 1\nname = '{name}'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'");
+        let policy = Arc::new(orama_policy::Policy::parse(name, &text, &orama_policy::Sets::none()).unwrap());
+        let release = orama_protocol::profiles::ReleaseProfile { service: name.into(), ..Default::default() };
+        let active = Active { policy, revision: None, credentials: Default::default() };
+        Listed { release: Arc::new(release), active, standing }
+    };
+    let (facts, list) = (Facts::default(), [("ran", Standing::Displaced), ("unsigned", Standing::Refused)]);
+    facts.publish_list(Publisher::for_test(), list.map(listed).into());
+    assert_eq!(Vec::from_iter(super::judged_services(&facts)), [("ran".to_owned(), super::Serving::Down)]);
+}
+
+#[test]
 fn a_trial_waits_while_all_services_of_a_running_node_are_stopped() {
     let facts = crate::facts::Facts::default();
     let set = |name: &str, state: &str| {

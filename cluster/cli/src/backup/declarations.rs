@@ -10,7 +10,7 @@ use orama_protocol::statement::{Body as _, ClusterStatements};
 use orama_wallet::Address;
 
 use super::revisions::{Former, check_sole_signer};
-use crate::config::services::{Review, holders};
+use crate::config::services::holders;
 use crate::config::{self, declarations, homes};
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
@@ -20,58 +20,68 @@ use crate::statement;
 use crate::text::{printable, printable_lines};
 use crate::wallet::{Verifiers, Wallet};
 
-/// A service that the new cluster already has stays as it is. Without `consent`, as in a rehearsal, nothing is added.
+/// Returns the services that the new cluster still lacks. One that it already has stays as it is. Without `consent`, as
+/// in a rehearsal, nothing is added.
 pub fn restore(
     former: &Former,
     consent: Option<&Consent>,
     (gateway, wallet): (&Gateway, &Wallet),
     output: &Output,
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     if former.declarations.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let state = statement::state_with_secrets(gateway)?;
     let before = config::signed(&state)?;
+    let (known, mut lacking) = (declarations::of(&before)?, former.declarations.clone());
+    lacking.retain(|name, _| !known.contains_key(name) && holders(&state, name).is_empty());
+    let Some(consent) = consent.filter(|_| !lacking.is_empty()) else {
+        lacking
+            .keys()
+            .for_each(|name| output.warning(&format!("a rehearsal does not add {name}, and skips its data")));
+        return Ok(lacking.into_keys().collect());
+    };
     let (release, address) = (declarations::release(gateway, &state, &before)?, wallet.address()?);
-    let (known, mut policies) = (declarations::of(&before)?, homes::policies(gateway, &state, output));
-    let is_lacking = |name: &str| !known.contains_key(name) && holders(&state, name).is_empty();
-    let lacking = former.declarations.iter().filter(|(name, _)| is_lacking(name));
-    let lacking = Vec::from_iter(lacking.map(|(name, it)| (it.within(name, &release), it)));
+    let mut policies = homes::policies(gateway, &state, output);
     // They may come after each other.
-    policies.extend(lacking.iter().filter_map(|(it, _)| Some(resolve(it, &state.cluster).ok()?.policy)));
-    let mut added = Vec::new();
-    for (declared, declaration) in lacking {
-        let judged = judge((&declared, declaration), &former.cluster, &policies, &state, address);
-        match judged.and_then(|it| consent.map(|_| it).ok_or("a rehearsal adds no service".to_owned())) {
-            Ok(resolved) => added.push((declared, resolved.approval)),
+    let policy =
+        |(name, it): (&String, &Declaration)| resolve(&it.within(name, &release), &state.cluster).ok();
+    policies.extend(lacking.iter().filter_map(policy).map(|resolved| resolved.policy));
+    let (mut approved, mut left) = (Vec::new(), Vec::new());
+    for (name, declaration) in lacking {
+        let declared = declaration.within(&name, &release);
+        match judge((&declared, &declaration), &former.cluster, &policies, &state, address) {
+            Ok(resolved) => approved.push((declared, resolved.approval)),
             Err(why) => {
                 let next = "save the text below, add it with `orama service add FILE`, and restore again";
-                output.warning(&printable(
-                    &format!("{} is not restored: {why}; {next}", declared.service),
-                    1000,
-                ));
+                output.warning(&printable(&format!("{name} is not restored: {why}; {next}"), 1000));
                 output.progress(&printable_lines(&declared.text));
+                left.push(name);
             }
         }
     }
-    let Some(consent) = consent.filter(|_| !added.is_empty()) else { return Ok(()) };
-    let names = Vec::from_iter(added.iter().map(|(declared, _)| declared.service.as_str())).join(", ");
+    let names = Vec::from_iter(approved.iter().map(|(declared, _)| declared.service.clone()));
+    if names.is_empty() {
+        return Ok(left);
+    }
+    let listed = names.join(", ");
     consent.ask(&format!(
-        "the lost cluster's services {names} are added, and you approve them again as a release signer"
+        "the lost cluster's services {listed} are added, and you approve them again as a release signer"
     ))?;
-    let mut after = before.clone();
-    for (ReleaseProfile { service, text, .. }, approval) in added {
+    let mut after = before;
+    for (ReleaseProfile { service, text, .. }, approval) in approved {
         let declaration = Declaration::new(text, vec![wallet.sign(&approval.to_string())?.to_string()]);
         after = after.with_declaration(&service, Some(declaration)).map_err(|error| {
             Failure::new(Exit::Failed, format!("cannot restore the service {service}: {error}"))
         })?;
     }
-    let (review, mut draft) =
-        (Review::new(gateway, &state, [&before, &after], false, output)?, config::draft(&state, &after)?);
+    let mut draft = config::draft(&state, &after)?;
     if let Some(owner) = statement::position(&state, Document::KIND)?.1 {
         draft = statement::signed(draft, wallet, &owner, Verifiers::Cluster(gateway), output)?;
     }
-    review.follow(gateway, &statement::send(gateway, &draft)?, output)
+    // Their credentials come later, with those of the other services.
+    declarations::await_listed(gateway, &statement::send(gateway, &draft)?, &names)?;
+    Ok(left)
 }
 
 fn judge(

@@ -336,7 +336,7 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
             text::printable(&summary.cluster_id, 64)
         )));
     }
-    let parts = args.parts(&chosen, from_other_cluster)?;
+    let mut parts = args.parts(&chosen, from_other_cluster)?;
     let identity = chosen.identity()?;
     let registry = parts.iter().find(|part| from_other_cluster && part.name == REGISTRY_PART);
     let read = |part| takeover::parse(&chosen.read(&identity, part).map_err(unreadable(DOING))?);
@@ -345,7 +345,8 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
         Some(dump) => {
             if let Some(former) = Former::of(dump, &chosen.backup, chosen.wallet.address()?) {
                 let consent = Some(&args.consent).filter(|_| !args.rehearse);
-                declarations::restore(&former, consent, (&gateway, &chosen.wallet), output)?;
+                let lacking = declarations::restore(&former, consent, (&gateway, &chosen.wallet), output)?;
+                parts.retain(|part| lacking.iter().all(|name| name != split_part(&part.name).0));
             }
             Inheritance::of((&chosen, &parts), dump, &gateway, output)?
         }

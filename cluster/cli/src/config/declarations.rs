@@ -1,14 +1,16 @@
 //! Judges a new declaration of a service as the nodes will, and against what they cannot know, before it is signed.
 
+use std::collections::BTreeMap;
+
 use orama_config::settings::Document;
 use orama_config::settings::declarations::{self, Declaration};
 use orama_config::settings::services::Resolved;
 use orama_policy::Policy;
 use orama_protocol::profiles::ReleaseProfile;
-use orama_protocol::statement::ClusterStatements;
+use orama_protocol::statement::{ClusterStatements, Delivery};
 
 use super::services::{holders, release_profile};
-use super::{may_roll_back, older_node};
+use super::{may_roll_back, older_node, progress};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::text::printable;
@@ -17,7 +19,7 @@ pub fn refused(why: &str) -> Failure {
     Failure::new(Exit::Usage, printable(why, 1000)).next("correct the profile; nothing was changed")
 }
 
-pub fn of(settings: &Document) -> Result<std::collections::BTreeMap<String, Declaration>, Failure> {
+pub fn of(settings: &Document) -> Result<BTreeMap<String, Declaration>, Failure> {
     settings.declarations().map_err(|why| {
         Failure::new(Exit::Failed, printable(&format!("cannot read the declared services: {why}"), 1000))
             .next("update the CLI")
@@ -42,6 +44,15 @@ pub fn release(
         )
         .next("start and update all nodes, and run `orama release finalize` first")),
     }
+}
+
+/// Waits until the nodes that have got the settings list these services, even if one cannot start yet.
+pub fn await_listed(gateway: &Gateway, delivery: &Delivery, names: &[String]) -> Result<(), Failure> {
+    progress::wait(gateway, delivery.sequence, |state| {
+        let reached = state.nodes.iter().filter(|(id, _)| delivery.nodes.get(*id).is_some_and(|it| it.has));
+        let lacking = reached.filter(|(_, node)| names.iter().any(|name| !node.profiles.contains_key(name)));
+        Ok(lacking.map(|(id, _)| id.clone()).collect())
+    })
 }
 
 /// Returns the declared profile, unless it collides with one of `others`, which are all services of the cluster.

@@ -37,6 +37,8 @@ pub struct Review {
     pub unsigned: Option<String>,
     /// Node ids and services.
     followed: BTreeSet<(String, String)>,
+    /// The services that the settings declare anew.
+    added: BTreeSet<String>,
     /// The declared services that the nodes are to give up.
     removed: BTreeSet<String>,
     /// Whether a rollout has failed, which a new revision of the settings tries again.
@@ -202,7 +204,10 @@ impl Review {
         for name in named.chain(was_declared.keys()).chain(declared.keys()).collect::<BTreeSet<_>>() {
             if was_declared.get(name) != declared.get(name) {
                 match declared.contains_key(name) {
-                    true => review.followed.extend(state.nodes.keys().map(|id| (id.clone(), name.clone()))),
+                    true => {
+                        review.followed.extend(state.nodes.keys().map(|id| (id.clone(), name.clone())));
+                        review.added.insert(name.clone());
+                    }
                     // A service that the release has taken over keeps its settings, and stays.
                     false if is_taken_over(gateway, state, name) => {}
                     false => _ = review.removed.insert(name.clone()),
@@ -299,7 +304,8 @@ impl Review {
                     ProfileChange::Done if !in_use.run => "is off".to_owned(),
                     ProfileChange::Done => format!("runs in {} mode, {}", in_use.mode, revision(in_use)),
                     ProfileChange::Reverted | ProfileChange::Refused | ProfileChange::Stopped => {
-                        failed.push((in_use.change == ProfileChange::Stopped, failure(id, name, in_use)));
+                        let failure = failure(id, (name, self.added.contains(name)), in_use);
+                        failed.push((in_use.change == ProfileChange::Stopped, failure));
                         return true;
                     }
                 };
@@ -322,10 +328,13 @@ fn revision(in_use: &ProfileInUse) -> String {
     in_use.revision.as_ref().map_or_else(|| "the release's profile".into(), |it| format!("revision {it}"))
 }
 
-fn failure(id: &str, name: &str, in_use: &ProfileInUse) -> Failure {
+fn failure(id: &str, (name, is_added): (&str, bool), in_use: &ProfileInUse) -> Failure {
     let (state, why) = (in_use.change.as_str(), in_use.detail.as_deref().unwrap_or("no reason was given"));
     let status = suggest::command(&["service", "status", name]);
-    let revert = suggest::command(&["config", "revert"]);
+    let revert = match is_added {
+        true => suggest::command(&["service", "remove", name]),
+        false => suggest::command(&["config", "revert"]),
+    };
     Failure::new(Exit::Failed, printable(&format!("cannot roll out {name}: {id} {state}: {why}"), 1000)).next(
         format!(
             "see `{status}`; correct the profile and apply it again, or withdraw it with `{revert}`; \

@@ -4,8 +4,10 @@ use std::cell::OnceCell;
 
 use clap::Args;
 use orama_config::settings::declarations::Declaration;
+use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Scope};
-use orama_protocol::statement::ClusterStatements;
+use orama_policy::State;
+use orama_protocol::statement::{Body as _, ClusterStatements};
 
 use super::{Cluster, ProfileFile, Rollout, approvals, invalid};
 use crate::config::declarations::{self, refused};
@@ -14,6 +16,7 @@ use crate::config::{self, ChangeArgs, Proposal, homes};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
+use crate::selection::address_of;
 use crate::text::printable;
 use crate::{statement, suggest};
 
@@ -62,14 +65,39 @@ pub fn add(
     if scope != Scope::Cluster {
         after = homes::set_run(homes::set_run(after, &Scope::Cluster, name, false)?, &scope, name, true)?;
     }
+    if policy.state() == State::OneCopy && !after.homes().contains_key(name) {
+        let home = first_home(name, &after, &gateway, &state)?;
+        output.progress(&format!("{name} gets its home on {}", home.node));
+        after = after.with_home(name, &home);
+    }
     Proposal::new(gateway, state, after, output)?.apply(&rollout.change, &wallet, output)
+}
+
+/// Returns a record for the first node that answers and is to run the service, which then starts there with an empty
+/// folder. With a signed record, the nodes need not agree on a home, and none takes the home of an earlier service with
+/// this name for it.
+fn first_home(
+    name: &str,
+    after: &Document,
+    gateway: &Gateway,
+    state: &ClusterStatements,
+) -> Result<Home, Failure> {
+    let settings = after.clone().with_members(config::members(after, gateway)?).lenient().0;
+    let placed = state.nodes.keys().filter(|id| homes::runs(&settings, state, id, name));
+    let first = placed.min_by_key(|id| (homes::is_worker(state, id), address_of(id))).ok_or_else(|| {
+        Failure::new(Exit::Unreachable, format!("cannot add {name}: no node that is to run it answers"))
+            .next("name its home with --node")
+    })?;
+    let mut home = homes::record(gateway, first, statement::position(state, Document::KIND)?.0)?;
+    home.accept_loss = true;
+    Ok(home)
 }
 
 pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<(), Failure> {
     let (name, state) = (&args.service, statement::state_with_secrets(&gateway)?);
     let current = config::signed(&state)?;
     let after = if !declarations::of(&current)?.contains_key(name) {
-        let what = printable(&format!("cannot remove {name}: `orama service add` has not added it"), 200);
+        let what = printable(&format!("cannot remove {name}: no such service was added"), 200);
         let disable = suggest::command(&["service", "disable", name]);
         return Err(Failure::new(Exit::NotFound, what)
             .next(format!("to stop a service of the release, run `{disable}`")));

@@ -14,6 +14,8 @@ use super::services::{self, Resolved, Service};
 
 pub(super) const TABLE: &str = "declaration";
 const DECLARATIONS_MAX: usize = 64;
+/// No process ever has it.
+const PLACEHOLDER_UID: u32 = 59_999;
 const DATA: &str = "/opt/orama/.orama/data";
 /// The names that requests use for the agent and for all services, and those of the services of OramaOS, which an
 /// image may lack.
@@ -36,7 +38,7 @@ const RESERVED: [&str; 10] = [
 pub struct Declaration {
     /// The text of the service's profile.
     pub profile: String,
-    /// The release signers' signatures over the approval that [`resolve`] returns.
+    /// The release signers' signatures over its [`approval`].
     pub signatures: Vec<String>,
 }
 
@@ -83,22 +85,43 @@ pub fn resolve(declared: &ReleaseProfile, cluster: &str) -> Result<Resolved, Str
     if let Some((_, why)) = rules.into_iter().find(|(is_broken, _)| *is_broken) {
         return Err(format!("cannot declare {name}: {why}"));
     }
-    // The sets are not part of it: the same signers sign them with each release, and an update must not stop the service.
-    let text =
-        format!("OramaOS declaration 1\ncluster {cluster}\nservice {name}\nprofile {}", declared.sha256());
-    Ok(resolved.declared(Hash::of(text.as_bytes())))
+    Ok(resolved.declared(approval(declared, cluster)))
+}
+
+/// Returns what the release signers sign. It names no sets: the same signers sign those with each release, and an update
+/// must not stop the service.
+pub fn approval(declared: &ReleaseProfile, cluster: &str) -> Hash {
+    let (name, profile) = (&declared.service, declared.sha256());
+    Hash::of(
+        format!("OramaOS declaration 1\ncluster {cluster}\nservice {name}\nprofile {profile}").as_bytes(),
+    )
+}
+
+/// Returns a profile that only says where the service's data is, in place of one that this release cannot read.
+pub fn placeholder(declared: &ReleaseProfile) -> ReleaseProfile {
+    let (name, folder) = (&declared.service, data_folder(&declared.service));
+    let text = format!(
+        "# This release cannot read the declared profile.\nversion = 1\nname = '{name}'\nbinary = '/none'\n\
+         user.uid = {PLACEHOLDER_UID}\nstate = 'one-copy'\nfilesystem.writable = ['{}']\nseccomp.mode = 'enforce'\n",
+        folder.display()
+    );
+    ReleaseProfile { text, ..declared.clone() }
+}
+
+/// Returns whether `other` has the name or the folder of the declared service `name`.
+pub fn is_in_place_of(other: &Policy, name: &str) -> bool {
+    let own = data_folder(name);
+    other.name == name
+        || other.filesystem.writable.iter().any(|its| own.starts_with(its) || its.starts_with(&own))
 }
 
 /// Refuses a declared service that would share a user or a folder with one of `others`, or wait for itself.
 pub fn check_beside(policy: &Policy, others: &[&Policy]) -> Result<(), String> {
     let failed = |why: String| Err(format!("cannot declare {}: {why}", policy.name));
-    let meets = |its: &PathBuf| {
-        policy.filesystem.writable.iter().any(|own| own.starts_with(its) || its.starts_with(own))
-    };
     if let Some(other) = others.iter().find(|other| other.uid == policy.uid) {
         return failed(format!("{} has the uid {}", other.name, policy.uid));
     }
-    if let Some(other) = others.iter().find(|other| other.filesystem.writable.iter().any(meets)) {
+    if let Some(other) = others.iter().find(|other| is_in_place_of(other, &policy.name)) {
         return failed(format!("{} writes to its folder", other.name));
     }
     let (mut waiting, mut seen) = (Vec::from_iter(&policy.after), BTreeSet::new());

@@ -49,7 +49,7 @@ impl Operations {
 
     async fn remove_extra(&self, dice: &mut Dice) -> Option<()> {
         let _claim = self.claim(Subject::Settings).await?;
-        let is_absent = |ended: &Ended| ended.error.contains("has not added it");
+        let is_absent = |ended: &Ended| ended.error.contains("no such service was added");
         let command = Command::new(format!("service remove {EXTRA} --yes")).unless(is_absent);
         if self.operator.request(Request::Settings { marker: String::new() }, &command, dice).await.is_ok() {
             self.world.trace().coverage().reach(Kind::Recovery, REMOVAL);
