@@ -21,6 +21,7 @@ fn parse(file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
             &format!("{PROFILE}{text}"),
             &orama_policy::Sets::builtin(),
         )?),
+        "shop.toml" => drop(orama_policy::Policy::parse(file, text, &orama_policy::Sets::builtin())?),
         "gateway.toml" => drop(orama_gateway::Config::load(&path)?),
         "guardian.toml" => {
             let file = vault_guardian::FileConfig::parse(text)?;
@@ -43,6 +44,6 @@ fn every_configuration_example_is_accepted() {
     }
     assert_eq!(
         Vec::from_iter(kinds),
-        ["agent.toml", "gateway.toml", "guardian.toml", "profile.toml", "settings.toml"]
+        ["agent.toml", "gateway.toml", "guardian.toml", "profile.toml", "settings.toml", "shop.toml"]
     );
 }

@@ -16,11 +16,14 @@ use serde_json::{Value, json};
 use crate::examples::kit;
 
 const PAGE: &str = include_str!("../../../docs/operate/add-service.md");
+/// The image has another service with one copy, whose home is the first node.
+const SHIPPED: [&str; 1] = ["nginx"];
 const SHOP: &str = "shop";
 const FIRST: &str = "node-10.0.0.1";
 const SECOND: &str = "node-10.0.0.2";
 const THIRD: &str = "node-10.0.0.3";
 const REPLACEMENT: &str = "node-10.0.0.4";
+const WITH_CREDENTIAL: &str = "[[file]]\npath = '${data}/token'\ntext = '${credential.token}'\n[seccomp]";
 /// A row that every backup has. The writer never gets so far.
 const KEPT: u64 = 1_000_000;
 
@@ -74,17 +77,17 @@ fn a_service_that_no_release_has_keeps_its_data_through_every_operation() {
     owned.lead_through(0..3);
     owned.wait_healthy(3);
     assert!(!owned.fleet.machine(2).inside().data(SHOP).exists(), "it started on a node that joined");
-    assert_refused(&owned, &["node", "leave", FIRST], "has data of shop that no other node has");
     let moved = change(&owned, &["move", SHOP, "--to", SECOND]);
     change(
         &owned,
         &["set-aside", SHOP, "--node", FIRST, "--delete", moved["copy"].as_str().expect("a copy")],
     );
     writer.continues_after(&owned, "a move");
+    assert_refused(&owned, &["node", "leave", SECOND], "has data of shop that no other node has");
     kit::reboot(&mut owned, 1);
     writer.continues_after(&owned, "a reboot");
     owned.wait_healthy(3);
-    kit::update(&owned, &published, &[]);
+    kit::update(&owned, &published, &SHIPPED);
     writer.finish(&owned);
     drop(orama);
 
@@ -106,15 +109,21 @@ fn a_service_that_no_release_has_keeps_its_data_through_every_operation() {
     let mut new = boot(&artifacts, "added-service-new", 1);
     let listed = new.with_wallet(&["backup", "list", "--file", &backup]).or_fail();
     let cluster = listed["backups"][0]["cluster_id"].as_str().expect("an id");
-    new.with_wallet(&["backup", "restore", "--yes", "--file", &backup, "--from-cluster", cluster]).or_fail();
+    let restore = ["backup", "restore", "--yes", "--file", &backup, "--from-cluster", cluster];
+    new.with_wallet(&[&restore[..], &["--rehearse"]].concat()).or_fail();
+    assert!(!new.status(FIRST).or_fail().services.contains_key(SHOP));
+    new.with_wallet(&restore).or_fail();
     assert_has_its_row(&new, FIRST);
     remove(&mut new);
 }
 
 fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
     let mut owned = OwnedCluster::prepare(artifacts, run, Image::Published, machines).or_fail();
-    kit::boot(&mut owned, &artifacts.image(Image::Published).or_fail(), &[], machines.into());
-    kit::healthy(&owned, FIRST, &[]);
+    kit::unpack(owned.fleet.folder(), &SHIPPED);
+    let nginx = owned.fleet.folder().join("nginx/nginx.toml");
+    fs::write(&nginx, format!("state = 'one-copy'\n{}", fs::read_to_string(&nginx).or_fail())).or_fail();
+    kit::boot(&mut owned, &artifacts.image(Image::Published).or_fail(), &SHIPPED, machines.into());
+    kit::healthy(&owned, FIRST, &SHIPPED);
     owned
 }
 
@@ -152,7 +161,7 @@ fn add(owned: &OwnedCluster) {
     };
     let before = pids();
     for (edit, why) in [
-        (("4101", "4001"), "rqlite has TCP port 4001"),
+        (("4201", "4001"), "rqlite has TCP port 4001"),
         (("uid = 3201", "uid = 1001"), "rqlite has the uid 1001"),
         (("data/shop", "data/rqlite"), "it can write only to"),
         (("shop", "olric"), "the cluster has that service"),
@@ -161,6 +170,9 @@ fn add(owned: &OwnedCluster) {
     }
     let file = profile(owned, ("", ""));
     assert_refused(owned, &["service", "add", &file], "has 0 of the 1 signatures");
+    let file = profile(owned, ("[seccomp]", WITH_CREDENTIAL));
+    assert_refused(owned, &["service", "add", &file, "--approve"], "token");
+    change(owned, &["credential", SHOP, "token", "--file", &file]);
     change(owned, &["add", &file, "--approve"]);
     kit::healthy(owned, FIRST, &[SHOP]);
     assert_eq!(Vec::from_iter(pids().into_iter().filter(|(name, _)| name != SHOP)), before);
