@@ -164,6 +164,7 @@ async fn play(
         async |report: &_| operations.answer_alarms(report, &mut Dice::new(sim.random(u64::MAX))).await;
     let settle = async || {
         operations.update_latecomers().await;
+        operations.roll_back_restored(&mut Dice::new(sim.random(u64::MAX))).await;
         let report = async || operator.read("monitor report").await.ok();
         checks.settle(&report, &answer).await?;
         if operator.until_store_serves().await? {

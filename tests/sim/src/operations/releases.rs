@@ -2,7 +2,7 @@
 
 use super::rollout::{Goal, Rollout};
 use super::{Operation, Operations, Subject, WAIT};
-use crate::ledger::{Outcome, Request};
+use crate::ledger::{Harm, Outcome, Request};
 use crate::machine::Machine;
 use crate::operator::Command;
 use crate::schedule::Dice;
@@ -64,6 +64,27 @@ impl Operations {
         let last = requests.rfind(|it| matches!(it, Request::Update { .. } | Request::Rollback { .. }))?;
         let Request::Update { version, is_good: true } = last else { return None };
         Rollout::new(&self.operator, &version, Goal::ALL, true).follow().await
+    }
+
+    /// Repeats the last rollback if a snapshot has since brought a node back to the release that it left.
+    pub async fn roll_back_restored(&self, dice: &mut Dice) -> Option<()> {
+        let entries = self.world.ledger.entries();
+        let mut releases = entries
+            .iter()
+            .rev()
+            .filter(|it| matches!(it.request, Request::Update { .. } | Request::Rollback { .. }));
+        let last = releases.next()?;
+        let Request::Rollback { version: to } = last.request.clone() else { return None };
+        let from = releases.find_map(|it| match &it.request {
+            Request::Update { version, .. } => Some(version.clone()),
+            _ => None,
+        })?;
+        let mut restores = self.world.ledger.faults();
+        restores.retain(|it| it.harm == Harm::Rewind && it.ended.is_none_or(|ended| ended >= last.began));
+        let mut members = self.operator.members().into_iter();
+        members
+            .find(|it| it.version() == from && restores.iter().any(|fault| fault.machines == [it.index()]))?;
+        self.roll_back(from, to, dice).await
     }
 
     async fn roll_back(&self, from: String, to: String, dice: &mut Dice) -> Option<()> {
