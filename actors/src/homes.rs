@@ -291,9 +291,11 @@ async fn follow_home(facts: &Facts, volume_root: &Path, policy: &Policy) -> Resu
 /// Gives the service the data of this generation if it is here. Otherwise a restore has to bring it.
 async fn arrive(facts: &Facts, policy: &Policy, staged: Move, home: Home) -> Result<bool, String> {
     let (name, data, owner) = (&policy.name, folder_of(policy), (policy.uid, policy.gid));
-    if home.accept_loss {
+    if home.accept_loss || (home.is_first && facts.copies().check == DiskCheck::Answered) {
         blocking(move || Archive::make_target(&data, owner)).await?;
-        tracing::warn!(service = name, "the owner has accepted this node's data as it is");
+        if home.accept_loss {
+            tracing::warn!(service = name, "the owner has accepted this node's data as it is");
+        }
         return take(facts, name, home.generation).await.map(|()| true);
     }
     let looked_at = staged.clone();

@@ -494,7 +494,7 @@ impl Handler<Order> for UpdateActor {
             // crashes, and its crashes after the reboot must not be blamed on the release.
             let is_given_up = |name: &str| crate::service::is_given_up(&self.links.facts, name);
             sick.retain(|name, service| !service.healthy || is_given_up(name));
-            installed.sick = sick.keys().cloned().collect();
+            installed.sick = sick.keys().cloned().chain(self.links.facts.displaced()).collect();
             sick.retain(|name, it| {
                 !is_given_up(name) && is_failing(it) && (ran_steadily(it) || has_not_failed(it))
             });

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use orama_config::settings::declarations;
 use orama_protocol::agent::ServiceState;
 use orama_protocol::service_data::{DataAction, DataCommand};
 use orama_sandbox::DataCopies;
@@ -59,6 +60,12 @@ async fn perform(
     }
     let policy = facts.policy(&name).ok_or("this node has no such service")?;
     policy.check_data_command(matches!(action, DataAction::Delete(_)))?;
+    let is_refused = facts.standing(&name).is_some_and(Standing::is_refused);
+    if let Some(other) =
+        facts.policies().iter().find(|it| is_refused && declarations::shares_folder(it, &name))
+    {
+        return Err(format!("{} writes to its folder", other.name));
+    }
     let (copies, new) = (DataCopies::of(policy.filesystem.writable.clone()), DataCommand::copy(sequence));
     let wanted = match action {
         DataAction::Delete(copy) => return delete(facts, copies, copy).await,
@@ -76,7 +83,7 @@ async fn perform(
     }
     let was_stopped = facts.services().get(&name).is_none_or(|status| status.state == ServiceState::Stopped);
     // A refused service has neither an actor nor a process.
-    if !facts.standing(&name).is_some_and(Standing::is_refused) {
+    if !is_refused {
         let stopped = services.ask(StopService { name: name.clone() }).await;
         stopped.map_err(|error| describe(&error))?.map_err(|error| describe(&error))?;
     }

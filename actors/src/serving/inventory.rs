@@ -8,6 +8,7 @@ use orama_protocol::service_data::OwnData;
 
 use crate::facts::Facts;
 use crate::facts::placement::Holder;
+use crate::facts::standing::Standing;
 
 /// Returns `None` while the volume is closed. It opens the folder of each service that is not placed here.
 pub fn own_data(facts: &Facts) -> Option<BTreeMap<String, OwnData>> {
@@ -51,6 +52,9 @@ pub(super) fn report_left_behind(facts: &Facts) {
             let node_id = &own.node_id;
             let give_up = format!("`orama service set-aside {name} --node {node_id}`");
             let next = match data.home.as_ref().is_none_or(|home| home == node_id) {
+                true if facts.standing(&name).is_some_and(Standing::is_refused) => {
+                    format!("this node refuses its profile; see `orama service status {name}`")
+                }
                 true => format!(
                     "run `orama service enable {name} --node {node_id}`, or give the data up with {give_up}"
                 ),

@@ -67,19 +67,13 @@ impl Machine {
         latest: &Latest,
         stored: impl Fn(&str) -> Stored,
     ) -> Result<(), String> {
-        let mut shipped = self.profiles.iter().filter(|profile| profile.standing == Standing::Shipped);
-        if let Some(other) = shipped.find(|other| declarations::is_in_place_of(&other.shipped.policy, name)) {
-            return Err(format!(
-                "the release's service {} has taken the place of the added {name}",
-                other.name()
-            ));
-        }
         let known = self.profiles.iter().position(|profile| profile.name() == name);
-        if known
-            .map(|index| &self.profiles[index])
-            .is_some_and(|it| it.standing == Standing::Declared || it.is_leaving())
-        {
-            return Ok(());
+        match known.map(|index| &self.profiles[index]) {
+            Some(profile) if profile.standing == Standing::Shipped => {
+                return Err(format!("the release's service {name} has taken the place of the added one"));
+            }
+            Some(profile) if profile.standing == Standing::Declared || profile.is_leaving() => return Ok(()),
+            Some(_) | None => {}
         }
         let any = self.profiles.first().ok_or("cannot declare a service: the release has none")?;
         let release = declaration.within(name, &any.shipped.release);

@@ -66,7 +66,7 @@ pub fn restore(
     }
     let listed = names.join(", ");
     consent.ask(&format!(
-        "the lost cluster's services {listed} are added, and you approve them again as a release signer"
+        "the lost cluster's services {listed} are added, and start empty until the restore has switched; you approve them again as a release signer"
     ))?;
     let mut after = before;
     for (ReleaseProfile { service, text, .. }, approval) in approved {

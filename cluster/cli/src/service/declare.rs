@@ -6,7 +6,8 @@ use clap::Args;
 use orama_config::settings::declarations::Declaration;
 use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Scope};
-use orama_policy::State;
+use orama_policy::{Policy, State};
+use orama_protocol::profiles::{ProfileChange, ProfileInUse};
 use orama_protocol::statement::{Body as _, ClusterStatements};
 
 use super::{Cluster, ProfileFile, Rollout, approvals, invalid};
@@ -38,13 +39,10 @@ pub fn add(
     let current = config::signed(&state)?;
     // The same profile again resumes the command, or adds the signatures of other release signers.
     let earlier = declarations::of(&current)?.remove(name);
-    if earlier.as_ref().map_or(!holders(&state, name).is_empty(), |earlier| earlier.profile != text) {
-        let apply = suggest::command(&["service", "apply", &suggest::operand(file.path)]);
-        return Err(Failure::new(
-            Exit::Usage,
-            printable(&format!("cannot add {name}: the cluster has that service"), 200),
-        )
-        .next(format!("change its profile with `{apply}`, or choose another name")));
+    match &earlier {
+        Some(earlier) if earlier.profile == text => {}
+        Some(_) => return Err(is_taken(file)),
+        None => check_name(file, &state)?,
     }
     let mut declaration = Declaration::new(text, Vec::new());
     let declared = declaration.within(name, &declarations::release(&gateway, &state, &current)?);
@@ -58,6 +56,7 @@ pub fn add(
             .next(format!("first set it with `{set}`"))
     })?;
 
+    let is_new = earlier.is_none();
     let (earlier, wallet) = (earlier.map(|it| it.signatures).unwrap_or_default(), OnceCell::new());
     declaration.signatures =
         approvals::collect_for_declaration(&state.cluster, declared, earlier, rollout, &wallet, output)?;
@@ -65,31 +64,60 @@ pub fn add(
     if scope != Scope::Cluster {
         after = homes::set_run(homes::set_run(after, &Scope::Cluster, name, false)?, &scope, name, true)?;
     }
-    if policy.state() == State::OneCopy && !after.homes().contains_key(name) {
-        let home = first_home(name, &after, &gateway, &state)?;
+    if is_new && policy.state() == State::OneCopy && !after.homes().contains_key(name) {
+        let home = first_home(&policy, &after, &gateway, &state)?;
         output.progress(&format!("{name} gets its home on {}", home.node));
         after = after.with_home(name, &home);
     }
     Proposal::new(gateway, state, after, output)?.apply(&rollout.change, &wallet, output)
 }
 
-/// Returns a record for the first node that answers and is to run the service, which then starts there with an empty
+fn is_taken(file: &ProfileFile<'_>) -> Failure {
+    let apply = suggest::command(&["service", "apply", &suggest::operand(file.path)]);
+    Failure::new(
+        Exit::Usage,
+        printable(&format!("cannot add {}: the cluster has that service", file.name), 200),
+    )
+    .next(format!("change its profile with `{apply}`, or choose another name"))
+}
+
+/// Refuses the name of a service of the release. A node may also list one that has just been removed.
+fn check_name(file: &ProfileFile<'_>, state: &ClusterStatements) -> Result<(), Failure> {
+    let holders = holders(state, &file.name);
+    let Some((id, _)) = holders.first() else { return Ok(()) };
+    let stays =
+        |it: &ProfileInUse| it.sequence == config::sequence(state) && it.change != ProfileChange::Waiting;
+    if holders.iter().any(|(_, in_use)| stays(in_use)) {
+        return Err(is_taken(file));
+    }
+    let what = format!("cannot add {}: {id} still has a service of that name", file.name);
+    Err(Failure::new(Exit::Unfinished, printable(&what, 300))
+        .next("try again when it uses the latest settings"))
+}
+
+/// Returns a record for the first node that answers and is to run the service, beside the data that it follows if possible. It then starts there with an empty
 /// folder. With a signed record, the nodes need not agree on a home, and none takes the home of an earlier service with
 /// this name for it.
 fn first_home(
-    name: &str,
+    policy: &Policy,
     after: &Document,
     gateway: &Gateway,
     state: &ClusterStatements,
 ) -> Result<Home, Failure> {
     let settings = after.clone().with_members(config::members(after, gateway)?).lenient().0;
+    let (name, known) = (&policy.name, homes::survey(gateway, state));
+    let has_data = |id: &String| {
+        policy.after.iter().any(|it| known.get(it).is_some_and(|it| it.home.as_ref() == Some(id)))
+    };
     let placed = state.nodes.keys().filter(|id| homes::runs(&settings, state, id, name));
-    let first = placed.min_by_key(|id| (homes::is_worker(state, id), address_of(id))).ok_or_else(|| {
-        Failure::new(Exit::Unreachable, format!("cannot add {name}: no node that is to run it answers"))
-            .next("name its home with --node")
-    })?;
+    let first = placed
+        .min_by_key(|id| (!has_data(id), homes::is_worker(state, id), address_of(id)))
+        .ok_or_else(|| {
+            Failure::new(Exit::Unreachable, format!("cannot add {name}: no node that is to run it answers"))
+                .next("name its home with --node")
+        })?;
     let mut home = homes::record(gateway, first, statement::position(state, Document::KIND)?.0)?;
-    home.accept_loss = true;
+    home.is_first = true;
     Ok(home)
 }
 

@@ -108,11 +108,10 @@ pub fn placeholder(declared: &ReleaseProfile) -> ReleaseProfile {
     ReleaseProfile { text, ..declared.clone() }
 }
 
-/// Returns whether `other` has the name or the folder of the declared service `name`.
-pub fn is_in_place_of(other: &Policy, name: &str) -> bool {
+/// Returns whether `other` writes in or above the folder of the declared service `name`.
+pub fn shares_folder(other: &Policy, name: &str) -> bool {
     let own = data_folder(name);
-    other.name == name
-        || other.filesystem.writable.iter().any(|its| own.starts_with(its) || its.starts_with(&own))
+    other.filesystem.writable.iter().any(|its| own.starts_with(its) || its.starts_with(&own))
 }
 
 /// Refuses a declared service that would share a user or a folder with one of `others`, or wait for itself.
@@ -121,7 +120,7 @@ pub fn check_beside(policy: &Policy, others: &[&Policy]) -> Result<(), String> {
     if let Some(other) = others.iter().find(|other| other.uid == policy.uid) {
         return failed(format!("{} has the uid {}", other.name, policy.uid));
     }
-    if let Some(other) = others.iter().find(|other| is_in_place_of(other, &policy.name)) {
+    if let Some(other) = others.iter().find(|other| shares_folder(other, &policy.name)) {
         return failed(format!("{} writes to its folder", other.name));
     }
     let (mut waiting, mut seen) = (Vec::from_iter(&policy.after), BTreeSet::new());

@@ -19,6 +19,10 @@ pub struct Home {
     /// The owner takes the folder as it is, even if it is empty or old, and gives up all writes that it lacks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub accept_loss: bool,
+    /// The service is new, and starts with an empty folder. That gives up no writes, so the node first has other nodes
+    /// confirm that its disk is current.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_first: bool,
     /// The former home, which sets its copy aside.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<String>,
@@ -29,7 +33,7 @@ pub struct Home {
 
 impl Home {
     pub fn new(node: String, key: String, generation: u64) -> Self {
-        Self { node, key, generation, accept_loss: false, moved_from: None, moving_to: None }
+        Self { node, key, generation, accept_loss: false, is_first: false, moved_from: None, moving_to: None }
     }
 
     /// The name under which the former home keeps its copy.
