@@ -1,7 +1,7 @@
 //! SettingsActor: keeps the node at the owner's settings. It publishes them, owns the list of services, starts
-//! and stops these as `placement` says, hands a new network or profile to the trials actor, and stores and reports the outcomes.
-//! `machine` makes the decisions. Its state is kept outside the actor and replaced only after a complete
-//! step, so a panic loses no outcome.
+//! and stops these as `placement` says, hands a new network or profile to the trials actor, and stores and
+//! reports the outcomes. `machine` makes the decisions. Its state is kept outside the actor and replaced only
+//! after a complete step, so a panic loses no outcome.
 
 mod change;
 mod keeper;

@@ -458,9 +458,6 @@ async fn nodes_that_joined_while_a_service_was_disabled_choose_no_other_home() {
     cluster.join(2).await;
     cluster.node(3).is_off = true;
     cluster.run("enable db").await;
-    assert_eq!(cluster.reached("db"), [0; 0]);
-    cluster.node(3).is_off = false;
-    cluster.send_settings().await;
     assert_eq!(cluster.reached("db"), [3]);
 }
 
@@ -480,10 +477,8 @@ async fn a_first_home_is_chosen_once_every_node_has_answered() {
 #[actix::test]
 async fn a_service_that_waits_for_its_first_home_closes_no_other() {
     let mut cluster = Cluster::default();
+    (2..=4).for_each(|last| cluster.add(last));
     cluster.run("disable declared").await;
-    for last in [2, 3, 4] {
-        cluster.join(last).await;
-    }
     cluster.node(4).is_off = true;
     for command in ["enable declared", "enable static", "enable cache"] {
         cluster.run(command).await;

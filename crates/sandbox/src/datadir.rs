@@ -33,7 +33,8 @@ fn hand_over(here: &OwnedFd, uid: u32, gid: u32) -> io::Result<()> {
     if (status.st_uid, status.st_gid) == (uid, gid) {
         return Ok(());
     }
-    // An empty folder is one that the agent has made, perhaps for an earlier service of this name. Files are not ours to give.
+    // An empty folder is one that the agent has made, perhaps for an earlier service of this name.
+    // A folder with files is never given to another user.
     if !is_empty(here)? {
         return Err(io::Error::other(format!(
             "it belongs to uid {} gid {}, not to uid {uid} gid {gid}",

@@ -95,9 +95,9 @@ fn check_name(file: &ProfileFile<'_>, state: &ClusterStatements) -> Result<(), F
         .next("try again when it uses the latest settings"))
 }
 
-/// Returns a record for the first node that answers and is to run the service, beside the data that it follows if possible. It then starts there with an empty
-/// folder. With a signed record, the nodes need not agree on a home, and none takes the home of an earlier service with
-/// this name for it.
+/// Returns a record for the first node that answers and is to run the service, beside the data that it follows if
+/// possible. The service starts there with an empty folder. A signed record spares the nodes from agreeing on a home,
+/// and overrides that of an earlier service with this name.
 fn first_home(
     policy: &Policy,
     after: &Document,

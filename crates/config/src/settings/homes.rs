@@ -14,7 +14,7 @@ pub struct Home {
     /// The machine's WireGuard key, which tells it from a later one with the same id.
     pub key: String,
     /// The sequence number of the settings that chose this machine's data, or 0 if it has been the home from the
-    /// start. The service waits until its folder has this generation, by a move, a restore or `accept_loss`.
+    /// start. The service waits until its folder has this generation, by a move, a restore, `accept_loss` or `is_first`.
     pub generation: u64,
     /// The owner takes the folder as it is, even if it is empty or old, and gives up all writes that it lacks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
