@@ -199,7 +199,13 @@ impl<'a> Change<'a> {
             return Ok(());
         }
         let what = format!("cannot move {}: {source} and {} run different releases", self.name, self.target);
-        Err(Failure::new(Exit::Failed, what).next("finish the update, then try again"))
+        // The update waits for a home whose service is stopped.
+        let home = config::signed(&self.state)?.homes().remove(self.name);
+        let cancel = home.and_then(|home| home.moving_to).map_or(String::new(), |_| {
+            let command = suggest::command(&["service", "move", self.name, "--to", source]);
+            format!("cancel the interrupted move with `{command}`, ")
+        });
+        Err(Failure::new(Exit::Failed, what).next(format!("{cancel}finish the update, then try again")))
     }
 
     fn next_sequence(&self) -> Result<u64, Failure> {

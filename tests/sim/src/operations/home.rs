@@ -87,7 +87,8 @@ impl Operations {
         }
     }
 
-    /// If the target is removed meanwhile, the operator chooses another, or else cancels the move.
+    /// If the target is removed meanwhile, the operator chooses another, or else cancels the move. They also cancel it
+    /// if a refusal says so.
     async fn relocate(&self, dice: &mut Dice) -> Option<()> {
         let others = |home: &Machine| {
             Vec::from_iter(self.operator.members().into_iter().filter(|it| it.index() != home.index()))
@@ -98,12 +99,17 @@ impl Operations {
         loop {
             let words = format!("service move {STORE} --to {} --yes", node_id(&target)?);
             let request = Request::Home { machine: target.index() };
-            let ended = self.operator.request(request, &self.while_member(&target, words), dice).await;
+            let must_cancel = |ended: &Ended| ended.next.starts_with("cancel the interrupted move");
+            let command = self.while_member(&target, words);
+            let is_gone = command.is_over.clone();
+            let command = command
+                .unless(move |it| must_cancel(it) || is_gone.as_ref().is_some_and(|is_gone| is_gone(it)));
+            let ended = self.operator.request(request, &command, dice).await;
             if ended.is_ok() || self.operator.failure().is_some() {
                 return self.count(Operation::MoveService, &ended);
             }
             let home = self.operator.store_home()?;
-            target = dice.pick(&others(&home)).unwrap_or(home);
+            target = if must_cancel(&ended) { home } else { dice.pick(&others(&home)).unwrap_or(home) };
         }
     }
 
