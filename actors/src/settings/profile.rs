@@ -100,7 +100,8 @@ impl Profile {
         self.stored.approval.is_some()
     }
 
-    /// `verdict` has the approval of the declaration, or why it is refused.
+    /// Lets the service run if `verdict` is `Ok`, with the hash that the release signers have signed. An `Err` is
+    /// reported as the reason for refusing it.
     pub fn admit(&mut self, verdict: Result<String, String>, latest: &Latest) {
         match verdict {
             Ok(approval) => {

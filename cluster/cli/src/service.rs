@@ -248,7 +248,7 @@ impl<'a> ProfileFile<'a> {
         Ok(file)
     }
 
-    /// Returns the text as the settings store it.
+    /// Returns the profile with only the characters that a wallet can show, and one final newline.
     fn portable(&self) -> Result<String, Failure> {
         plain(&self.text)
             .map_err(|why| Failure::new(Exit::Usage, format!("cannot apply {}: {why}", self.path.display())))

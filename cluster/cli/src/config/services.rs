@@ -37,7 +37,7 @@ pub struct Review {
     pub unsigned: Option<String>,
     /// Node ids and services.
     followed: BTreeSet<(String, String)>,
-    /// The services that the settings declare anew.
+    /// The services whose declaration is new or has changed.
     added: BTreeSet<String>,
     /// The declared services that the nodes are to give up.
     removed: BTreeSet<String>,
