@@ -145,6 +145,9 @@ async fn decide(
             replies.has_older_node |= is_older;
             if are_witnesses { &mut replies.witnesses } else { &mut replies.others }.push(reply);
         }
+        if replies.has_older_node && view.is_new {
+            return Box::pin(decide(facts, &record, &view.with_own_node_last(), record_of)).await;
+        }
         decision = machine::decide(&record, view, &replies);
     }
     facts.publish_serving_record(PUBLISHER, machine::with_proposals(&decision.record, view));

@@ -281,6 +281,23 @@ async fn an_updated_cluster_keeps_its_first_node_and_is_told_of_its_copies() {
 }
 
 #[actix::test]
+async fn a_new_node_among_older_ones_leaves_the_home_where_the_data_is() {
+    let mut cluster = Cluster::default();
+    (1..=3).for_each(|last| cluster.add(last));
+    cluster.node(1).facts.publish_enrolled_now(Publisher::for_test());
+    (cluster.node(2).is_older, cluster.node(3).is_older) = (true, true);
+    cluster.decide();
+    assert!(!cluster.node(1).facts.runs_here("declared"));
+    for updated in [3, 2] {
+        cluster.node(updated).is_older = false;
+        cluster.decide();
+        assert_eq!(cluster.reached_from(updated, "declared"), [2]);
+    }
+    // Every node runs `db`, so the older ones have sent their writes to the new node since it joined.
+    assert_eq!(cluster.reached("db"), [1]);
+}
+
+#[actix::test]
 async fn neither_a_lower_address_nor_a_role_nor_a_wider_placement_moves_connections() {
     let mut cluster = Cluster::of(&[2, 3]).await;
     cluster.join(1).await;

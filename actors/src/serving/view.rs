@@ -13,8 +13,11 @@ use crate::facts::{Facts, NodeFacts};
 /// How many control-plane nodes are asked. A cluster has as many voters.
 const WITNESSES: usize = orama_protocol::peers::VOTERS;
 
+#[derive(Clone)]
 pub(super) struct View {
     pub own_id: String,
+    /// Whether this node was enrolled in this boot.
+    pub is_new: bool,
     /// The sequence number of the settings.
     pub revision: u64,
     /// All nodes, in the order of [`Facts::nodes_in_order`].
@@ -27,8 +30,10 @@ pub(super) struct View {
 }
 
 /// Where one service runs.
+#[derive(Clone)]
 pub(super) struct Spread {
     pub has_own_data: bool,
+    pub runs_only_at_home: bool,
     /// Whether each node's data is meant to be separate, so that a client must name the node.
     pub is_per_node: bool,
     /// The services with one copy of their data that it comes after.
@@ -81,12 +86,23 @@ impl View {
         let others = peers().map(|(_, address)| *address).filter(|it| !witnesses.contains(it)).collect();
         Some(Self {
             own_id,
+            is_new: facts.enrolled_now(),
             revision: facts.placement_revision(),
             nodes: holders,
             services,
             witnesses,
             others,
         })
+    }
+
+    /// Returns the view in which this node is the last choice for a home. A new node takes it among nodes of release
+    /// 0.5, which may have the data but keep no record. They pass over a node on which the service does not run.
+    pub fn with_own_node_last(&self) -> Self {
+        let mut view = Self { is_new: false, ..self.clone() };
+        for spread in view.services.values_mut().filter(|spread| spread.runs_only_at_home) {
+            spread.candidates.sort_by_key(|node| node.node_id == self.own_id);
+        }
+        view
     }
 }
 
@@ -120,6 +136,7 @@ impl Spread {
         Self {
             former_copy,
             has_own_data,
+            runs_only_at_home: facts.runs_only_at_home(service),
             is_per_node,
             follows,
             is_interchangeable,

@@ -65,6 +65,14 @@ actions! {
     UnattendedUpdate = "unattended update", 1;
     ForgottenPause = "forgotten pause", 1;
     ExpiredRelease = "expired release", 1;
+    MoveIntoUpdate = "move into an update", 0;
+}
+
+impl Operation {
+    /// Returns those that a seed can choose. The others run only with `--play`.
+    pub fn scheduled() -> impl Iterator<Item = Self> {
+        Self::ALL.iter().copied().filter(|it| it.weight() > 0)
+    }
 }
 
 /// What only one operation at a time deals with.
@@ -111,7 +119,7 @@ pub struct Operations {
 impl Operations {
     pub fn new(operator: &Operator, nodes: usize) -> Self {
         let world = operator.world.clone();
-        world.trace().coverage().declare(Kind::Operation, Operation::ALL.iter().map(|it| it.name()));
+        world.trace().coverage().declare(Kind::Operation, Operation::scheduled().map(Operation::name));
         world.trace().coverage().declare(
             Kind::Recovery,
             members::PATHS
@@ -165,6 +173,7 @@ impl Operations {
             }
             Operation::Move => self.change_addresses(dice).await,
             Operation::MoveService => self.move_store(dice).await,
+            Operation::MoveIntoUpdate => self.move_into_update(dice).await,
             Operation::AddService => self.add_and_remove(dice).await,
             Operation::LostLaptop => self.lose_laptop(dice).await,
         };

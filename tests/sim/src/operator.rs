@@ -46,6 +46,8 @@ pub struct Command {
     pub home: Option<String>,
     /// See [`Self::unless`].
     pub is_over: Option<Condition>,
+    /// The command is killed as soon as this holds.
+    pub is_killed: Option<Rc<dyn Fn() -> bool>>,
 }
 
 impl Command {
@@ -235,7 +237,14 @@ impl Operator {
             stdin: command.input.clone().into_bytes(),
             output: Output::Capture,
         });
-        let exit = self.world.sim().timeout(limit, process.wait()).await;
+        let is_killed = command.is_killed.as_deref();
+        let exit = match is_killed {
+            Some(is_killed) => {
+                self.world.wait(limit, Duration::from_millis(1), is_killed).await;
+                None
+            }
+            None => self.world.sim().timeout(limit, process.wait()).await,
+        };
         if exit.is_none() {
             process.signal(nix::libc::SIGKILL);
             process.wait().await;
@@ -248,7 +257,7 @@ impl Operator {
         let code = match exit {
             // 2 is a wrong command line.
             Some(Exit::Code(code @ (0 | 1 | 3..=6))) => Some(code),
-            None if limit < COMMAND_LIMIT => None,
+            None if limit < COMMAND_LIMIT || is_killed.is_some() => None,
             _ => {
                 self.fail(
                     "the CLI crashes, hangs or rejects its arguments",

@@ -102,7 +102,7 @@ impl Schedule {
         let mut dice = Dice::new(seed);
         let faults = dice.mix(Fault::ALL.iter().map(|it| (Action::Fault(*it), it.weight())), only);
         let operations =
-            dice.mix(Operation::ALL.iter().map(|it| (Action::Operation(*it), it.weight())), only);
+            dice.mix(Operation::scheduled().map(|it| (Action::Operation(it), it.weight())), only);
         let (mut timed, mut now, mut count) = (Vec::new(), Duration::ZERO, 0);
         while count < FAULTS {
             for _ in 0..=dice.below(2) {

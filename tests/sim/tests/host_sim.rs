@@ -140,6 +140,13 @@ fn the_store_keeps_its_writes_through_a_move_and_the_leave_of_its_home() {
     );
 }
 
+#[test]
+fn a_move_that_an_update_interrupts_is_cancelled_as_the_refusal_says() {
+    let summary = play_on(3, &["0:move-into-an-update:0"]);
+    assert!(summary.story.contains("run different releases"), "{}", summary.story);
+    assert_reached(&summary, &["move into an update"]);
+}
+
 /// The image of seed 8 lacks the store.
 #[test]
 fn services_that_were_added_to_the_running_cluster_outlast_a_power_cut_and_a_restored_disk() {

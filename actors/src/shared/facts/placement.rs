@@ -24,6 +24,7 @@ pub(crate) struct Placement {
 }
 
 /// Where the settings place a service, whichever nodes are members.
+#[derive(Clone)]
 pub(crate) struct Assignment {
     /// The node ids for which the settings enable it, by id or by label.
     pub named: BTreeSet<String>,

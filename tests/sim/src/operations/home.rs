@@ -2,12 +2,14 @@
 //! alarms that are about its data.
 
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::time::Duration;
 
 use orama_protocol::alarms::NamedAlarm;
 use orama_protocol::gateway::FleetReport;
 
-use super::{Operation, Operations, Subject};
+use super::rollout::Goal;
+use super::{Operation, Operations, Subject, WAIT};
 use crate::coverage::Kind;
 use crate::ledger::Request;
 use crate::machine::Machine;
@@ -33,6 +35,30 @@ impl Operations {
     pub(super) async fn move_store(&self, dice: &mut Dice) -> Option<()> {
         let _claim = self.claim(Subject::Home).await?;
         self.relocate(dice).await
+    }
+
+    /// A move is killed while the store is stopped, and its target is updated before the operator runs it again.
+    pub(super) async fn move_into_update(&self, dice: &mut Dice) -> Option<()> {
+        let _claims = (self.claim(Subject::Release).await?, self.claim(Subject::Home).await?);
+        let home = self.operator.store_home()?;
+        let target = self.operator.members().into_iter().find(|it| it.index() != home.index())?;
+        let id = node_id(&target)?;
+        let (request, words) =
+            (Request::Home { machine: target.index() }, format!("service move {STORE} --to {id} --yes"));
+        let is_stopped = move || !home.services().contains_key(STORE);
+        let killed = Command { is_killed: Some(Rc::new(is_stopped)), ..Command::new(&words).once() };
+        self.operator.request(request.clone(), &killed, dice).await;
+        self.publish(&self.next_version(), Goal::Updated(0), true).await?;
+        for words in [format!("node update --check {id}"), format!("node update {id} --now {WAIT}")] {
+            self.operator.complete(&Command::new(words), dice).await;
+        }
+        let refused = self.operator.run(&Command::new(&words)).await;
+        self.operator.complete(&Command::new(advice::commands(&refused.next).next()?), dice).await;
+        self.update_latecomers().await?;
+        self.count(
+            Operation::MoveIntoUpdate,
+            &self.operator.request(request, &Command::new(words), dice).await,
+        )
     }
 
     /// Runs a leave or a demotion. Each time that it is refused for the store's sake, the operator moves the store.

@@ -37,11 +37,11 @@ impl Operations {
     }
 
     /// Every version has the same number of digits, so that versions compare as text.
-    fn next_version(&self) -> String {
+    pub(super) fn next_version(&self) -> String {
         format!("1.{}.0", 100 + self.next_number())
     }
 
-    async fn publish(&self, version: &str, goal: Goal, is_attended: bool) -> Option<()> {
+    pub(super) async fn publish(&self, version: &str, goal: Goal, is_attended: bool) -> Option<()> {
         let (cluster, is_good) = (&self.world.cluster, matches!(goal, Goal::Updated(_)));
         let id = self.world.ledger.ask(Request::Update { version: version.into(), is_good }, false);
         if goal == Goal::Alarm {

@@ -11,7 +11,7 @@ fn a_schedule_depends_only_on_its_seed() {
 fn every_action_is_in_some_schedules_and_missing_from_others() {
     let schedules = Vec::from_iter((0..200).map(|seed| Schedule::new(seed, &[])));
     let faults = Fault::ALL.iter().copied().map(Action::Fault);
-    for action in faults.chain(Operation::ALL.iter().copied().map(Action::Operation)) {
+    for action in faults.chain(Operation::scheduled().map(Action::Operation)) {
         let with = schedules.iter().filter(|it| it.steps.iter().any(|step| step.action == action)).count();
         assert!((8..192).contains(&with), "{action:?} is in {with} of 200");
     }
