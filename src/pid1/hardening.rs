@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 /// Each setting's path below `/proc/sys`, its value, and the reason for it.
-const SETTINGS: [(&str, &str, &str); 30] = [
+const SETTINGS: [(&str, &str, &str); 29] = [
     ("kernel/modules_disabled", "1", "every module was loaded by the initramfs; nothing may add code later"),
     ("kernel/kexec_load_disabled", "1", "a new kernel comes through a verified boot only"),
     ("kernel/sysrq", "0", "the console must not be a way around the agent"),
@@ -41,7 +41,6 @@ const SETTINGS: [(&str, &str, &str); 30] = [
     ("net/ipv4/ip_local_reserved_ports", "51820", "WireGuard's port lies among them"),
     ("net/mptcp/enabled", "0", "port lists of profiles do not hold for MPTCP"),
     ("net/ipv4/tcp_fastopen", "0", "port lists do not hold for a connection that begins with its first data"),
-    ("vm/max_map_count", "8192", "a mapped socket keeps its port without an open file"),
     ("net/ipv4/tcp_max_tw_buckets", "4096", "a closed socket keeps its port for a minute"),
     (
         "net/ipv4/tcp_max_orphans",
@@ -92,7 +91,6 @@ mod tests {
         let ports: Vec<u64> = range.split(' ').map(|port| port.parse().unwrap()).collect();
         assert_eq!(ports[0], u64::from(orama_firewall::FIRST_LOCAL_PORT));
         assert_eq!(ports[1] - ports[0] + 1, orama_policy::LOCAL_PORTS);
-        assert_eq!(value("vm/max_map_count").parse(), Ok(orama_policy::MAPPED_SOCKETS));
         assert_eq!(value("net/ipv4/tcp_max_tw_buckets").parse(), Ok(orama_policy::CLOSED_SOCKETS));
         assert_eq!(value("net/ipv4/tcp_max_orphans").parse(), Ok(orama_policy::ORPHANED_SOCKETS));
         let reserved = value("net/ipv4/ip_local_reserved_ports");
