@@ -5,13 +5,17 @@ mod running;
 mod seccomp;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::spanned::Spanned;
 
 use crate::error::{PolicyError, Report, deserialize};
-use crate::fields::{MAX_ENTRIES, bounded, number, one_of, seconds, service_name, shown_path, template};
+use crate::fields::{
+    MAX_ENTRIES, bounded, number, one_of, private_template, seconds, service_name, shown_path, template,
+};
 use crate::names::{self, Capability, Signal};
+use crate::own_root::RawRoot;
 use crate::spec::{CgroupLimits, Namespaces, Restart, Rlimit, Spec, Stop};
 use crate::template::Template;
 use crate::{
@@ -43,12 +47,7 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
     let filesystem = filesystem::filesystem(report, &raw.filesystem);
     let has_data = !filesystem.writable.is_empty();
     let (uid, gid) = user(report, &raw.user);
-    let binary = shown_path(report, "binary", &raw.binary);
-    if let Some(outer) = filesystem.writable.iter().find(|outer| binary.starts_with(outer)) {
-        let what =
-            format!("the service could replace its binary, which lies in writable `{}`", outer.display());
-        report.add(raw.binary.span(), what);
-    }
+    let binary = binary(report, &raw, &filesystem.writable);
     let copies_files = raw.backup.as_ref().is_some_and(|backup| backup.format == crate::BackupFormat::Files);
     if copies_files && (filesystem.writable.len() != 1 || !raw.cluster.join.is_empty()) {
         let format = if raw.backup.iter().any(|it| it.programs.is_some()) { "programs" } else { "files" };
@@ -63,7 +62,7 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
         args: bounded(report, &raw.arguments, "arguments")
             .map(|text| template(report, text, has_data))
             .collect(),
-        env: environment(report, &raw.environment, has_data),
+        env: environment(report, &raw.environment, &raw.secret_environment, has_data),
         hostname: match &raw.hostname {
             Some(hostname) => service_name(report, "hostname", hostname),
             None => name.clone(),
@@ -95,6 +94,23 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
     }
 }
 
+/// The path is empty if a deployed image names the program.
+fn binary(report: &mut Report<'_>, raw: &raw::File, writable: &[PathBuf]) -> PathBuf {
+    let Some(text) = &raw.binary else {
+        if !raw.root.as_ref().is_some_and(RawRoot::is_image) {
+            report.add(0..0, "missing field `binary`");
+        }
+        return PathBuf::new();
+    };
+    let binary = shown_path(report, "binary", text);
+    if let Some(outer) = writable.iter().find(|outer| binary.starts_with(outer)) {
+        let what =
+            format!("the service could replace its binary, which lies in writable `{}`", outer.display());
+        report.add(text.span(), what);
+    }
+    binary
+}
+
 fn user(report: &mut Report<'_>, user: &Spanned<raw::User>) -> (u32, u32) {
     let uid = &user.get_ref().uid;
     let mut id = |what: &str, value: &Spanned<i64>| match *value.get_ref() {
@@ -116,17 +132,29 @@ fn user(report: &mut Report<'_>, user: &Spanned<raw::User>) -> (u32, u32) {
 fn environment(
     report: &mut Report<'_>,
     entries: &BTreeMap<Spanned<String>, Spanned<String>>,
+    secrets: &BTreeMap<Spanned<String>, Spanned<String>>,
     has_data: bool,
 ) -> BTreeMap<String, Template> {
     let mut environment = BTreeMap::new();
-    for (name, value) in entries.iter().take(MAX_ENTRIES) {
+    if let Some(extra) = secrets.keys().nth(MAX_ENTRIES) {
+        report.add(extra.span(), format!("more than {MAX_ENTRIES} entries in `secret_environment`"));
+    }
+    let plain = entries.iter().take(MAX_ENTRIES).map(|entry| (entry, false));
+    for ((name, value), is_secret) in plain.chain(secrets.iter().take(MAX_ENTRIES).map(|entry| (entry, true)))
+    {
         let text = name.get_ref();
         let good = text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
             && text.bytes().next().is_some_and(|b| !b.is_ascii_digit());
         if !good || text.starts_with("LD_") {
             report.add(name.span(), format!("`{text}` cannot be an environment variable here"));
         }
-        environment.insert(text.clone(), template(report, value, has_data));
+        let value = match is_secret {
+            true => private_template(report, value, has_data),
+            false => template(report, value, has_data),
+        };
+        if environment.insert(text.clone(), value).is_some() {
+            report.add(name.span(), format!("`{text}` is in `environment` too"));
+        }
     }
     environment
 }

@@ -1,6 +1,7 @@
 //! What a service has in common with the same service on other nodes: a secret, and for each node a libp2p key whose name all of
 //! them can tell without asking. Everything follows from the cluster's secret. Stands in private files only.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -15,7 +16,7 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use crate::spec::Spec;
-use crate::template::{Variable, Variables};
+use crate::template::{Template, Variable, Variables};
 
 const SECRET_LABEL: &[u8] = b"orama service secret v1 ";
 const KEY_LABEL: &[u8] = b"orama libp2p key v1 ";
@@ -165,6 +166,10 @@ impl Common {
         Ok(Self { credentials: spec.credentials().into_iter().filter_map(entry).collect(), ..self })
     }
 
+    fn credential(&self, name: &str) -> &str {
+        self.credentials.get(name).map_or("", |value| value.as_str())
+    }
+
     /// Replaces the `${stable_secret}` of a service with the one that it had in a lost cluster. Its keys stay.
     #[must_use]
     pub fn inheriting(mut self, service: &str, stable_secret: &str) -> Self {
@@ -285,12 +290,12 @@ fn name(key: &SecretKey) -> String {
 }
 
 impl Spec {
-    /// The services whose secrets its files contain.
+    /// The services whose secrets its files and variables contain.
     pub fn secrets(&self) -> BTreeSet<&str> {
         self.owners_of(Variable::is_private)
     }
 
-    /// The services whose `${stable_secret}` its files contain.
+    /// The services whose `${stable_secret}` its files and variables contain.
     pub fn stable_secrets(&self) -> BTreeSet<&str> {
         self.owners_of(|variable| variable == Variable::StableSecret)
     }
@@ -300,7 +305,58 @@ impl Spec {
             let mut templates = [&file.text, &file.end].into_iter().chain(&file.each);
             templates.any(|template| template.variables().any(is_wanted))
         });
-        files.map(|file| file.secret_of.as_ref().unwrap_or(&self.name).as_str()).collect()
+        let own = self.env.values().any(|template| template.variables().any(is_wanted)).then_some(&self.name);
+        files
+            .map(|file| file.secret_of.as_ref().unwrap_or(&self.name))
+            .chain(own)
+            .map(String::as_str)
+            .collect()
+    }
+
+    /// Whether starting it needs a [`Common`].
+    pub fn needs_secrets(&self) -> bool {
+        !self.files.is_empty() || self.has_secret_env()
+    }
+
+    pub fn has_secret_env(&self) -> bool {
+        self.env.values().any(Template::is_secret)
+    }
+
+    /// Returns `NAME=VALUE` for each variable that holds a secret.
+    pub fn expand_secret_env(&self, variables: &Variables, common: &Common) -> Vec<Zeroizing<String>> {
+        let expand = |(name, template): (&String, &Template)| {
+            let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES));
+            text.extend([name.as_str(), "="]);
+            let own = |variable| self.private_value(variable, &self.name, variables, common);
+            template.fill_private(&mut text, own, |name| common.credential(name));
+            text
+        };
+        self.env.iter().filter(|(_, template)| template.is_secret()).map(expand).collect()
+    }
+
+    /// `service` is the one whose secrets are meant.
+    fn private_value<'a>(
+        &'a self,
+        variable: Variable,
+        service: &str,
+        variables: &'a Variables,
+        common: &Common,
+    ) -> Cow<'a, str> {
+        // Pins name the peers that keep them, so libp2p keys outlast a rotation.
+        let stable = || common.of(service).map(|[_, stable]| stable);
+        match variable {
+            Variable::Secret => common.secret_of(service).to_string().into(),
+            Variable::StableSecret => common.stable_secret_of(service).to_string().into(),
+            Variable::Libp2pKey => {
+                stable().map(|it| it.libp2p_key(&variables.node_id)).unwrap_or_default().to_string().into()
+            }
+            Variable::Libp2pId => {
+                stable().map(|it| it.libp2p_id(&variables.node_id)).unwrap_or_default().into()
+            }
+            Variable::TlsKey => common.tls(service).0.to_string().into(),
+            Variable::TlsCertificate => common.tls(service).1.into(),
+            _ => self.value(variable, variables),
+        }
     }
 
     /// Path and content of each of its private files.
@@ -312,30 +368,18 @@ impl Spec {
         self.files.iter().map(|file| {
             let mut text = Zeroizing::new(String::with_capacity(FILE_BYTES));
             let service = file.secret_of.as_ref().unwrap_or(&self.name);
-            // Pins name the peers that keep them, so libp2p keys outlast a rotation.
             let stable = common.of(service).map(|[_, stable]| stable);
-            let libp2p_id =
-                |node_id: &str| stable.as_ref().map(|it| it.libp2p_id(node_id)).unwrap_or_default();
-            let own = |variable| match variable {
-                Variable::Secret => common.secret_of(service).to_string().into(),
-                Variable::StableSecret => common.stable_secret_of(service).to_string().into(),
-                Variable::Libp2pKey => {
-                    let key = stable.as_ref().map(|it| it.libp2p_key(&variables.node_id));
-                    key.unwrap_or_default().to_string().into()
-                }
-                Variable::Libp2pId => libp2p_id(&variables.node_id).into(),
-                Variable::TlsKey => common.tls(service).0.to_string().into(),
-                Variable::TlsCertificate => common.tls(service).1.into(),
-                _ => self.value(variable, variables),
-            };
-            let credential = |name: &str| common.credentials.get(name).map_or("", |value| value.as_str());
+            let own = |variable| self.private_value(variable, service, variables, common);
+            let credential = |name: &str| common.credential(name);
             file.text.fill_private(&mut text, own, credential);
             for other in
                 file.each.iter().flat_map(|each| common.others.iter().map(move |other| (each, other)))
             {
                 let (each, OtherNode { node_id, wg_ip }) = other;
                 each.fill(&mut text, |variable| match variable {
-                    Variable::Libp2pId => libp2p_id(node_id).into(),
+                    Variable::Libp2pId => {
+                        stable.as_ref().map(|it| it.libp2p_id(node_id)).unwrap_or_default().into()
+                    }
                     Variable::NodeId => node_id.as_str().into(),
                     Variable::WgIp => wg_ip.to_string().into(),
                     _ => own(variable),

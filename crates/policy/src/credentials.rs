@@ -1,4 +1,5 @@
-//! `${credential.NAME}`: a secret from outside the cluster, which the owner sets and a `[[file]]` holds.
+//! `${credential.NAME}`: a secret from outside the cluster, which the owner sets and a `[[file]]` or a variable
+//! holds.
 
 use std::collections::BTreeSet;
 
@@ -26,24 +27,31 @@ impl PrivateFile {
 }
 
 impl Spec {
-    /// The names of the credentials that its files hold.
+    /// The names of the credentials that its files and variables hold.
     pub fn credentials(&self) -> BTreeSet<&str> {
-        self.files.iter().flat_map(PrivateFile::credentials).collect()
+        self.credential_uses().map(|(name, _)| name).collect()
+    }
+
+    /// Returns each use of a credential, and whether it is the whole text.
+    fn credential_uses(&self) -> impl Iterator<Item = (&str, bool)> {
+        let in_files =
+            self.files.iter().flat_map(|it| it.credentials().map(|name| (name, it.is_one_credential())));
+        in_files.chain(
+            self.env.values().flat_map(|it| it.credentials().map(|name| (name, it.is_one_credential()))),
+        )
     }
 
     /// Checks that each of its credentials has a value that fits its file. The error quotes no value.
     pub fn check_credentials<'a>(&self, value_of: impl Fn(&str) -> Option<&'a str>) -> Result<(), String> {
         let is_plain = |symbol: char| symbol.is_ascii_alphanumeric() || PLAIN_SYMBOLS.contains(symbol);
-        for file in &self.files {
-            for name in file.credentials() {
-                let what = format!("the credential {name} of {}", self.name);
-                let value = value_of(name).ok_or_else(|| format!("{what} is not set"))?;
-                if !file.is_one_credential() && !value.chars().all(is_plain) {
-                    return Err(format!(
-                        "{what} has other characters than letters, digits and {PLAIN_SYMBOLS}, so it needs a \
-                         [[file]] of its own"
-                    ));
-                }
+        for (name, is_whole) in self.credential_uses() {
+            let what = format!("the credential {name} of {}", self.name);
+            let value = value_of(name).ok_or_else(|| format!("{what} is not set"))?;
+            if !is_whole && !value.chars().all(is_plain) {
+                return Err(format!(
+                    "{what} has other characters than letters, digits and {PLAIN_SYMBOLS}, so it needs a [[file]] \
+                     of its own"
+                ));
             }
         }
         Ok(())

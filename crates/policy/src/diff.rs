@@ -203,16 +203,23 @@ fn additions(changes: &mut Changes, old: &Policy, new: &Policy) {
 
     changes.subject = "files";
     let seen = |root: Option<&crate::OwnRoot>| match root {
+        Some(root) if root.is_image => "has a deployed image as its root".to_owned(),
         Some(root) => format!("has the folder {} as its root", root.folder.display()),
         None => "sees the node's libraries".to_owned(),
     };
     let (before, now) = (seen(old.own_root()), seen(root.as_ref()));
     changes.replaced(before != now, || now.clone(), || before.clone());
+    let directory = |it: &Policy| it.own_root().and_then(|root| root.working_directory.clone());
+    changes.differs("working directory", directory(old) != directory(new));
     for (from, to, direction) in [(old, new, Direction::Gained), (new, old, Direction::Lost)] {
         for name in to.credentials().difference(&from.credentials()) {
             changes.add(direction, format!("has the credential {name}"));
         }
         let Some((was, is)) = from.own_root().zip(to.own_root()) else { continue };
+        let had = was.grants();
+        for grant in is.grants().into_iter().filter(|grant| !had.contains(grant)) {
+            changes.add(direction, grant);
+        }
         for path in was.hidden.iter().filter(|path| !is.hides(path)) {
             changes.add(direction, format!("may read {} of its root", path.display()));
         }

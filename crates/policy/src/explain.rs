@@ -38,9 +38,9 @@ pub fn explain(policy: &Policy) -> Vec<Section> {
     let plain =
         |title, lines: Vec<String>| Section { title, lines: lines.into_iter().map(Line::plain).collect() };
     let mut sections = vec![
-        plain("Program", [program(spec), additions(policy)].concat()),
+        plain("Program", [program(policy), additions(policy)].concat()),
         plain("Life", life(spec)),
-        plain("Files", rights::files(spec)),
+        plain("Files", rights::files(policy)),
         plain("Network", rights::network(policy)),
         plain("Rights", rights::rights(spec)),
         plain("Limits", limits(spec)),
@@ -55,25 +55,35 @@ fn additions(policy: &Policy) -> Vec<String> {
     lines.extend(policy.backup_programs().map(|programs| format!("with data that is {programs}")));
     lines.extend(policy.credentials().iter().map(|name| format!("with the credential {name}")));
     if let Some(root) = policy.own_root() {
-        lines.push(format!(
-            "in the folder {} as its root, in place of the node's files",
-            root.folder.display()
-        ));
+        let place = if root.is_image {
+            "a deployed image".into()
+        } else {
+            format!("the folder {}", root.folder.display())
+        };
+        lines.push(format!("in {place} as its root, in place of the node's files"));
+        lines
+            .extend(root.working_directory.iter().map(|path| format!("in the directory {}", path.display())));
         let others = policy.started_programs().chain(&root.programs).filter(|path| **path != policy.binary);
         lines.extend(others.map(|path| format!("where it may also execute {}", path.display())));
     }
     lines
 }
 
-fn program(spec: &Spec) -> Vec<String> {
+fn program(spec: &Policy) -> Vec<String> {
     let words = spec.args.iter().map(ToString::to_string).map(|word| shell_word(&word));
-    let command = std::iter::once(spec.binary.display().to_string()).chain(words).collect::<Vec<_>>();
+    let binary = Some(spec.binary.display().to_string()).filter(|binary| !binary.is_empty());
+    let command =
+        Vec::from_iter([binary.unwrap_or_else(|| "the image's command".into())].into_iter().chain(words));
     let environment: Vec<String> =
         spec.env.iter().map(|(name, value)| format!("{name}={}", shell_word(&value.to_string()))).collect();
     let mut lines = vec![
         format!("runs {}", command.join(" ")),
         format!("as user {} and group {}, in no other group", spec.uid, spec.gid),
         match environment.is_empty() {
+            true if spec.is_deployed() => "with the image's environment".to_owned(),
+            false if spec.is_deployed() => {
+                format!("with the image's environment, and {}", environment.join(" "))
+            }
             true => "with an empty environment".to_owned(),
             false => format!("with the environment {}, and nothing else", environment.join(" ")),
         },

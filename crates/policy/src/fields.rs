@@ -149,7 +149,7 @@ pub(crate) fn template(report: &mut Report<'_>, text: &Spanned<String>, has_data
         let what = format!("longer than the {MAX_ARGUMENT} bytes that the kernel passes to a program");
         report.add_with(text.span(), what, "write it into a [[file]] and name that".to_owned());
     }
-    if template.variables().any(Variable::is_private) || template.credentials().next().is_some() {
+    if template.is_secret() {
         let hint = "others can read what stands here; write it into a [[file]] and name that".to_owned();
         report.add_with(text.span(), "a secret that only private files may hold", hint);
     }

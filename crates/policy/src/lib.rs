@@ -11,6 +11,7 @@ mod check;
 mod cluster_secret;
 mod credentials;
 mod diff;
+mod entrypoint;
 mod error;
 mod explain;
 mod fields;
@@ -45,15 +46,16 @@ pub use call::{Call, Shape, address_argument, path_arguments};
 pub use cluster_secret::{ClusterSecret, Common, OtherNode};
 pub use credentials::is_credential_name;
 pub use diff::{Change, Direction, diff};
+pub use entrypoint::Entrypoint;
 pub use error::PolicyError;
 pub use explain::{Answer, CallExplanation, Line, RuleExplanation, Section, explain, explain_call};
 pub use job::Job;
 pub use lint::{Finding, Severity, Source, lint, lint_directory, lint_with_upgrade_advice};
 pub use load::{Loaded, Refused, declared_name, load_dir, read_bounded, toml_files};
 pub use names::{Capability, Device, Signal, is_interpreter};
-pub use own_root::{OwnRoot, ROOTS, StepOptions};
+pub use own_root::{DEFAULT_UMASK, OwnRoot, ROOTS, StepOptions};
 pub use patch::{Observed, patch, patch_with_sets};
-pub use ports::Tls;
+pub use ports::{Tls, reserved_for};
 pub use rules::{Action, Comparison, Condition, Denial, Mode, Origin, Rule, Seccomp, Sysno};
 pub use scaling::{Allowance, Scaling};
 pub use schema::schema;
@@ -75,10 +77,11 @@ pub const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Local ports that a node gives out, for all services together: `ip_local_port_range` of the agent's kernel settings.
 pub const LOCAL_PORTS: u64 = 32_768;
-/// Sockets that keep such a port without being an open file: those that one process has mapped, and those of the whole
-/// node that were closed and wait for late packets, or for the other end. `vm.max_map_count`, `tcp_max_tw_buckets` and
-/// `tcp_max_orphans` of the same settings; the kernel counts the last ones some moments late.
-pub const MAPPED_SOCKETS: u64 = 8192;
+/// The most sockets that one process can map, which is the kernel's default for `vm.max_map_count`.
+pub const MAPPED_SOCKETS: u64 = 65_530;
+/// Sockets that keep such a port without being an open file: those of the whole node that were closed and wait for late
+/// packets, or for the other end. `tcp_max_tw_buckets` and `tcp_max_orphans` of the same settings; the kernel counts the
+/// last ones some moments late.
 pub const CLOSED_SOCKETS: u64 = 4096;
 pub const ORPHANED_SOCKETS: u64 = 2048;
 

@@ -57,7 +57,13 @@ impl<'a> Outline<'a, '_, '_> {
         table: Option<&DeTable<'_>>,
         span: &std::ops::Range<usize>,
     ) {
-        let needed = schema.get("required").and_then(Value::as_array).into_iter().flatten();
+        let required = |schema: &'a Value| schema["required"].as_array().into_iter().flatten();
+        // Of several ways to be complete, the first is the usual one.
+        let ways = schema["anyOf"].as_array().map_or(&[][..], Vec::as_slice);
+        let has =
+            |name: &Value| name.as_str().zip(table).is_some_and(|(name, table)| table.contains_key(name));
+        let usual = ways.first().filter(|_| !ways.iter().any(|way| required(way).all(has)));
+        let needed = required(schema).chain(usual.into_iter().flat_map(required));
         for name in needed
             .filter_map(Value::as_str)
             .filter(|name| !table.is_some_and(|table| table.contains_key(*name)))

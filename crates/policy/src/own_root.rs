@@ -8,16 +8,22 @@ use serde::Deserialize;
 
 use crate::backup::RawPrograms;
 use crate::error::Report;
-use crate::fields::{bounded, shown_path};
+use crate::fields::{bounded, number, shown_path};
 use crate::spanned::Spanned;
 use crate::{Policy, raw};
 
 /// An image has each service's own root in a folder of the service's name below this one.
 pub const ROOTS: &str = "/.roots";
+/// The mask of a service whose profile sets none.
+pub const DEFAULT_UMASK: u32 = 0o077;
+/// Where a service finds the node's hosts file and resolver if it has a mount of its own in /run.
+const MOVED_NAMES: &str = "/.names";
+const RUN: &str = "/run";
+const MOUNTS_MAX: usize = 16;
 const DEFAULT_FOLDER: &str = "root";
 /// The sandbox provides these, whatever the folder has there.
 const PROVIDED: [&str; 9] =
-    ["/dev", "/proc", "/run", "/sys", "/tmp", "/etc/group", "/etc/hosts", "/etc/passwd", "/etc/resolv.conf"];
+    ["/dev", "/proc", RUN, "/sys", "/tmp", "/etc/group", "/etc/hosts", "/etc/passwd", "/etc/resolv.conf"];
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -33,6 +39,66 @@ pub(crate) struct RawRoot {
     #[serde(default)]
     #[schemars(length(max = 256), inner(regex(pattern = "^/.")))]
     omit: Vec<Spanned<String>>,
+    /// The root is the image that `orama deploy` has sent. It also gives the command, the environment and the working
+    /// directory, unless the profile does.
+    image: Option<Spanned<bool>>,
+    /// Lets it execute every file that it sees, also scripts and what it has written. Default false.
+    #[serde(default)]
+    execute_all: bool,
+    /// Folders that are kept with its data, in ${data}/volumes. They begin with what the root has there.
+    #[serde(default)]
+    #[schemars(length(max = 16), inner(regex(pattern = "^/.")))]
+    volumes: Vec<Spanned<String>>,
+    /// Folders in memory, each as large as /tmp. At every start they have what the root has there.
+    #[serde(default)]
+    #[schemars(length(max = 16), inner(regex(pattern = "^/.")))]
+    temporary: Vec<Spanned<String>>,
+    /// Default: that of the image, or else ${data}.
+    #[schemars(regex(pattern = "^/"))]
+    working_directory: Option<Spanned<String>>,
+    /// The rights that its new files lack. Default 0o077.
+    #[schemars(range(min = 0, max = 63))]
+    umask: Option<Spanned<i64>>,
+}
+
+impl RawRoot {
+    pub(crate) fn is_image(&self) -> bool {
+        self.image.as_ref().is_some_and(|image| *image.get_ref())
+    }
+
+    /// Returns the volumes and the temporary folders. No two mounts of a service may lie within each other.
+    fn mounts(&self, report: &mut Report<'_>, file: &raw::File) -> [Vec<PathBuf>; 2] {
+        let provided =
+            PROVIDED.into_iter().filter(|path| *path != RUN).chain([MOVED_NAMES]).map(PathBuf::from);
+        let mut taken =
+            Vec::from_iter(provided.chain(file.filesystem.writable.iter().map(|it| it.get_ref().into())));
+        taken.extend(self.omit.iter().map(|it| it.get_ref().into()));
+        let notifies = file.readiness.as_ref().is_some_and(|it| it.get_ref().notify.is_some());
+        taken.extend(notifies.then(|| Path::new(RUN).join("notify")));
+        if let Some(first) = self.volumes.first().filter(|_| file.filesystem.writable.is_empty()) {
+            report.add(first.span(), "`volumes` are kept in the first writable path, and there is none");
+        }
+        // An unfinished step is undone only if it began in an empty folder.
+        let mut results = file.prepare.iter().filter_map(|step| step.get_ref().unless_exists.as_ref());
+        if let Some(text) = results.next().filter(|_| !self.volumes.is_empty()) {
+            report.add(text.span(), "a service with `volumes` cannot have `unless_exists`");
+        }
+        [("volumes", &self.volumes), ("temporary", &self.temporary)].map(|(field, list)| {
+            if let Some(extra) = list.get(MOUNTS_MAX) {
+                report.add(extra.span(), format!("more than {MOUNTS_MAX} entries in `{field}`"));
+            }
+            let check = |text: &Spanned<String>| {
+                let (errors, path) = (report.count(), shown_path(report, field, text));
+                let other = taken.iter().find(|other| path.starts_with(other) || other.starts_with(&path));
+                if let Some(other) = other.filter(|_| report.count() == errors) {
+                    report.add(text.span(), format!("`{}` overlaps `{}`", path.display(), other.display()));
+                }
+                taken.push(path.clone());
+                path
+            };
+            list.iter().take(MOUNTS_MAX).map(check).collect()
+        })
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +110,13 @@ pub struct OwnRoot {
     pub programs: Vec<PathBuf>,
     /// The paths of the folder that are omitted, or that the sandbox replaces.
     pub hidden: Vec<PathBuf>,
+    /// Whether the root is a deployed image. `folder` means nothing then.
+    pub is_image: bool,
+    pub executes_all: bool,
+    pub volumes: Vec<PathBuf>,
+    pub temporary: Vec<PathBuf>,
+    pub working_directory: Option<PathBuf>,
+    pub umask: u32,
 }
 
 /// What a `[[prepare]]` step has beyond [`crate::Prepare`].
@@ -75,14 +148,52 @@ impl OwnRoot {
         let (programs, mut hidden) = (paths("programs", &raw.programs), paths("omit", &raw.omit));
         hidden.extend(PROVIDED.map(PathBuf::from));
         hidden.extend(file.filesystem.writable.iter().map(|path| PathBuf::from(path.get_ref())));
-        let root = Self { folder, programs, hidden };
+        let [volumes, temporary] = raw.mounts(report, file);
+        hidden.extend(volumes.iter().chain(&temporary).cloned());
+        if let Some(text) = raw.folder.as_ref().filter(|_| raw.is_image()) {
+            report.add(text.span(), "a root is either a `folder` or an `image`");
+        }
+        if let Some(text) = raw.working_directory.as_ref().filter(|text| !text.get_ref().starts_with('/')) {
+            report.add(text.span(), "`working_directory` must be absolute");
+        }
+        let mut root = Self {
+            folder,
+            programs,
+            hidden,
+            is_image: raw.is_image(),
+            executes_all: raw.execute_all,
+            volumes,
+            temporary,
+            working_directory: raw.working_directory.as_ref().map(|text| text.get_ref().into()),
+            umask: number(report, "umask", &raw.umask, 0..=0o077, DEFAULT_UMASK.into()) as u32,
+        };
+        root.hidden.extend(root.moved_names().map(PathBuf::from));
         let of_steps = file.prepare.iter().filter_map(|step| step.get_ref().program.as_ref());
-        for text in raw.programs.iter().chain(of_steps).chain(RawPrograms::of(file)).chain([&file.binary]) {
+        for text in raw.programs.iter().chain(of_steps).chain(RawPrograms::of(file)).chain(&file.binary) {
             if root.hides(Path::new(text.get_ref())) {
                 report.add(text.span(), "this program lies in a path that is omitted, writable or replaced");
             }
         }
         Some(root)
+    }
+
+    /// Returns one sentence for each right that other services lack.
+    pub(crate) fn grants(&self) -> Vec<String> {
+        let volumes = self.volumes.iter().map(|path| format!("keeps {} with its data", path.display()));
+        let temporary =
+            self.temporary.iter().map(|path| format!("may write to {} until it exits", path.display()));
+        let executes = self.executes_all.then(|| "may execute every file that it sees or writes".to_owned());
+        let umask = (self.umask != DEFAULT_UMASK).then(|| format!("has the umask {:03o}", self.umask));
+        volumes.chain(temporary).chain(executes).chain(umask).collect()
+    }
+
+    /// Returns the place of the node's name files, if a mount of the service might hide their usual one.
+    pub fn moved_names(&self) -> Option<&'static Path> {
+        self.volumes
+            .iter()
+            .chain(&self.temporary)
+            .any(|path| path.starts_with(RUN))
+            .then(|| MOVED_NAMES.as_ref())
     }
 
     /// Whether the service cannot see what the folder has at this absolute path.
@@ -100,8 +211,12 @@ impl StepOptions {
                 report
                     .add(program.span(), "`program` needs [root]: without it a service has only its binary");
             }
+            if program.is_none() && file.binary.is_none() && file.root.is_some() {
+                report.add(step.span(), "this step needs a `program`, as the profile has no `binary`");
+            }
             let program = program.as_ref().map(|text| shown_path(report, "program", text));
-            Self { program: program.unwrap_or_else(|| file.binary.get_ref().into()), with_files: *with_files }
+            let binary = || file.binary.as_ref().map(|text| text.get_ref().into());
+            Self { program: program.or_else(binary).unwrap_or_default(), with_files: *with_files }
         });
         options.collect()
     }
@@ -127,6 +242,11 @@ impl Policy {
         self.1.root.as_ref()
     }
 
+    /// Whether its root is an image that `orama deploy` sends.
+    pub fn is_deployed(&self) -> bool {
+        self.own_root().is_some_and(|root| root.is_image)
+    }
+
     /// Returns one entry for each step of `prepare`.
     pub fn step_options(&self) -> &[StepOptions] {
         &self.1.steps
@@ -135,6 +255,7 @@ impl Policy {
     /// The programs that the agent starts: the binary, those of the steps, and those of `[backup]`.
     pub fn started_programs(&self) -> impl Iterator<Item = &PathBuf> {
         let of_backup = self.1.backup_programs.iter().flat_map(|it| [&it.export.program, &it.import.program]);
-        [&self.binary].into_iter().chain(self.1.steps.iter().map(|step| &step.program)).chain(of_backup)
+        let binary = Some(&self.binary).filter(|path| !path.as_os_str().is_empty());
+        binary.into_iter().chain(self.1.steps.iter().map(|step| &step.program)).chain(of_backup)
     }
 }

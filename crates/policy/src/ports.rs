@@ -23,7 +23,8 @@ pub struct Tls {
     pub proxy_protocol: bool,
 }
 
-pub(crate) fn reserved_for(port: u16) -> Option<&'static str> {
+/// Returns the part of the control plane that has this TCP port on every node.
+pub fn reserved_for(port: u16) -> Option<&'static str> {
     RESERVED.iter().find(|(_, ports)| ports.contains(&port)).map(|(owner, _)| *owner)
 }
 

@@ -21,7 +21,10 @@ type Text = Spanned<String>;
 /// A service of a node: how to start it, when it is ready, how to stop it, and the box it lives in.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[schemars(title = "OramaOS service profile")]
+#[schemars(title = "OramaOS service profile", extend("anyOf" = [
+    { "required": ["binary"] },
+    { "required": ["root"], "properties": { "root": { "required": ["image"] } } },
+]))]
 pub(crate) struct File {
     /// Version of this schema.
     #[schemars(range(min = 1, max = 1))]
@@ -33,8 +36,10 @@ pub(crate) struct File {
     #[serde(default)]
     pub description: String,
     /// A 64-bit x86 ELF program, executable by everybody; absolute path. No script, and an interpreter only with [root].
-    #[schemars(regex(pattern = "^/"))]
-    pub binary: Text,
+    /// A deployed image names its own.
+    #[schemars(regex(pattern = "^/"), with = "String")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub binary: Option<Text>,
     /// argv after the binary. ${node_id}, ${wg_ip}, ${name} and ${data} are filled in; $$ is a dollar.
     #[serde(default)]
     #[schemars(length(max = 256))]
@@ -43,6 +48,10 @@ pub(crate) struct File {
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, String>")]
     pub environment: BTreeMap<Text, Text>,
+    /// Further variables, which may hold ${secret}, ${stable_secret} and ${credential.NAME}. Its child processes inherit them.
+    #[serde(default)]
+    #[schemars(with = "BTreeMap<String, String>")]
+    pub secret_environment: BTreeMap<Text, Text>,
     /// Host name inside; the service's name if left out.
     #[schemars(regex(pattern = "^[a-z]([a-z0-9-]{0,30}[a-z0-9])?$"))]
     pub hostname: Option<Text>,
@@ -143,7 +152,7 @@ pub(crate) struct Prepare {
     pub timeout_seconds: Option<Spanned<i64>>,
 }
 
-/// Mode 0600, the service's own. Only here may secrets stand.
+/// Mode 0600, the service's own. Only here and in `secret_environment` may secrets stand.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PrivateFile {

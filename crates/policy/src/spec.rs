@@ -17,6 +17,7 @@ pub struct Spec {
     /// Lower-case letters, digits and inner dashes, at most 32: also the name of its cgroup and log.
     pub name: String,
     pub description: String,
+    /// It is empty if a deployed image names the program.
     pub binary: PathBuf,
     /// Without argv[0], which is the binary.
     pub args: Vec<Template>,
@@ -69,9 +70,10 @@ impl Spec {
         join.iter().chain(&self.args).map(|template| self.expand(template, variables)).collect()
     }
 
-    /// The whole environment with the variables filled in: a service gets nothing else.
+    /// The environment with the variables filled in, except for [`Self::expand_secret_env`].
     pub fn expand_env(&self, variables: &Variables) -> Vec<(String, String)> {
-        self.env.iter().map(|(name, template)| (name.clone(), self.expand(template, variables))).collect()
+        let plain = self.env.iter().filter(|(_, template)| !template.is_secret());
+        plain.map(|(name, template)| (name.clone(), self.expand(template, variables))).collect()
     }
 
     /// One template of this policy (also those in [`Probe`]) with the variables filled in.

@@ -191,6 +191,10 @@ impl Template {
         })
     }
 
+    pub(crate) fn is_secret(&self) -> bool {
+        self.variables().any(Variable::is_private) || self.credentials().next().is_some()
+    }
+
     /// Whether the text is one credential, with at most a line break after it.
     pub(crate) fn is_one_credential(&self) -> bool {
         match &self.pieces[..] {

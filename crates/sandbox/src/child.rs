@@ -21,8 +21,9 @@ const NOT_EXECUTED: usize = 127;
 pub(crate) struct Plan<'a> {
     pub hostname: Option<&'a CStr>,
     pub own_network: bool,
-    /// A detached tmpfs for /tmp.
-    pub tmp: RawFd,
+    /// A detached tmpfs for /tmp and for each other temporary folder, with its place.
+    pub temporary: &'a [(RawFd, &'a CStr)],
+    pub umask: u32,
     /// In a PID namespace of its own: /proc is of that, with these flags and options.
     pub own_proc: Option<(MsFlags, &'a CStr)>,
     pub work_dir: &'a CStr,
@@ -132,7 +133,7 @@ unsafe fn isolate(plan: &Plan<'_>) {
     // SAFETY: every pointer is to a live object of the plan, a constant or a local of the size the call expects.
     unsafe {
         step(plan, Stage::Session, 0, libc::SYS_setsid, [0; 6]);
-        step(plan, Stage::Session, 0, libc::SYS_umask, [0o077, 0, 0, 0, 0, 0]);
+        step(plan, Stage::Session, 0, libc::SYS_umask, [plan.umask as usize, 0, 0, 0, 0, 0]);
         // CLEAR_SIGHAND keeps what is ignored ignored, and Rust programs ignore SIGPIPE.
         let default = KernelSigaction { handler: libc::SIG_DFL, flags: 0, restorer: 0, mask: 0 };
         let action = std::ptr::from_ref(&default) as usize;
@@ -168,10 +169,12 @@ unsafe fn isolate(plan: &Plan<'_>) {
 unsafe fn complete_root(plan: &Plan<'_>) {
     // SAFETY: as in `isolate`.
     unsafe {
-        let tmp = c"/tmp".as_ptr() as usize;
         let empty = c"".as_ptr() as usize;
-        let args = [plan.tmp as usize, empty, libc::AT_FDCWD as usize, tmp, MOVE_MOUNT_F_EMPTY_PATH, 0];
-        step(plan, Stage::AttachTmp, 0, libc::SYS_move_mount, args);
+        for (mount, place) in plan.temporary {
+            let place = place.as_ptr() as usize;
+            let args = [*mount as usize, empty, libc::AT_FDCWD as usize, place, MOVE_MOUNT_F_EMPTY_PATH, 0];
+            step(plan, Stage::AttachTmp, 0, libc::SYS_move_mount, args);
+        }
         if let Some((flags, options)) = plan.own_proc {
             let (proc, place) = (c"proc".as_ptr() as usize, c"/proc".as_ptr() as usize);
             let args = [proc, place, proc, flags.bits() as usize, options.as_ptr() as usize, 0];

@@ -89,7 +89,7 @@ fn open_if_equal(folder: &OwnedFd, name: &OsStr, owner: (u32, u32), content: &[u
 }
 
 /// Opens a directory, and makes what is missing of it below one that belongs to the user.
-fn open_inside(path: &Path, uid: u32, gid: u32) -> io::Result<OwnedFd> {
+pub(crate) fn open_inside(path: &Path, uid: u32, gid: u32) -> io::Result<OwnedFd> {
     let found = open(path, false);
     // Root's: a power cut came between making it and handing it over.
     let is_done = match &found {

@@ -1,8 +1,9 @@
 //! What a start needs and that is the same for every start of a service: paths, filter, limits, identity.
 
 mod backup;
+mod command;
 
-use std::ffi::{CString, OsStr};
+use std::ffi::CString;
 use std::fs;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
@@ -11,7 +12,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use orama_policy::{
-    CgroupLimits, Common, Namespaces, OwnRoot, Policy, ROOTS, Readiness, Rlimit, StepOptions, Variables,
+    CgroupLimits, Common, DEFAULT_UMASK, Entrypoint, Namespaces, OwnRoot, Policy, ROOTS, Rlimit, StepOptions,
+    Variables,
 };
 use zeroize::Zeroizing;
 
@@ -21,7 +23,7 @@ use crate::error::{PrepareError, SpawnError, Stage};
 use crate::filter::Filter;
 use crate::landlock::Fence;
 use crate::refusal::Outcome;
-use crate::root::own;
+use crate::root::{own, seed};
 use crate::running::Running;
 use crate::step_record::StepRecord;
 use crate::template::Template;
@@ -42,12 +44,14 @@ pub struct Prepared {
     pub(crate) programs: Vec<PathBuf>,
     pub(crate) has_own_root: bool,
     pub(crate) argv: Vec<CString>,
-    pub(crate) envp: Vec<CString>,
+    /// Each entry ends with a NUL.
+    pub(crate) envp: Vec<Zeroizing<Vec<u8>>>,
     steps: Vec<Step>,
     step_record: StepRecord,
     /// Written before the service starts: its steps may make what these replace.
     files: Vec<(PathBuf, Zeroizing<String>)>,
     pub(crate) work_dir: CString,
+    pub(crate) umask: u32,
     pub(crate) hostname: Option<CString>,
     pub(crate) namespaces: Namespaces,
     pub(crate) rlimits: Vec<(u32, libc::rlimit64)>,
@@ -85,6 +89,7 @@ pub struct Preparation<'a> {
     command: Option<(&'a Path, Vec<String>)>,
     data: Option<&'a Path>,
     root_folder: Option<&'a Path>,
+    entrypoint: Option<&'a Entrypoint>,
     limits: bool,
     audit: bool,
     trace: bool,
@@ -115,6 +120,7 @@ impl<'a> Preparation<'a> {
             command: None,
             data: None,
             root_folder: None,
+            entrypoint: None,
             limits: true,
             audit: false,
             trace: false,
@@ -154,6 +160,12 @@ impl<'a> Preparation<'a> {
         self
     }
 
+    /// Gives a deployed service its image: the root as for [`Self::root_folder`], and how it starts.
+    pub fn image(mut self, root: &'a Path, entrypoint: &'a Entrypoint) -> Self {
+        (self.root_folder, self.entrypoint) = (Some(root), Some(entrypoint));
+        self
+    }
+
     /// Leaves the cgroup's limits out: for machines without the controllers.
     pub fn without_limits(mut self) -> Self {
         self.limits = false;
@@ -186,7 +198,7 @@ impl<'a> Preparation<'a> {
 
     pub fn prepare(&self) -> Result<Prepared, PrepareError> {
         let policy = self.policy;
-        let binary_path = self.command.as_ref().map_or(policy.binary.as_path(), |(binary, _)| binary);
+        let (binary_path, arguments) = &self.command_line()?;
         let step_record = self.make_data_folders()?;
         let (view, programs) = match policy.own_root() {
             Some(root) => self.view_of_own_root(root, binary_path)?,
@@ -198,16 +210,11 @@ impl<'a> Preparation<'a> {
         let allowed = Arc::new(Filter::compile(&policy.seccomp)?);
         let fence = Fence::new(&policy.landlock)?;
         let place = root::binary_place(binary_path);
-        let arguments = match &self.command {
-            Some((_, arguments)) => arguments.clone(),
-            None => policy.expand_args(self.variables),
-        };
         let no_limits = CgroupLimits::default();
         let limits = if self.limits { &policy.cgroup } else { &no_limits };
         let cgroup = Cgroup::create(self.base, self.cgroup, limits)?;
         let (nofile, rlimits): (Vec<_>, Vec<_>) =
             policy.limits.iter().map(rlimit).partition(|(resource, _)| *resource == libc::RLIMIT_NOFILE);
-        let work_dir = policy.data_dir().map_or(OsStr::new("/"), |path| path.as_os_str());
         Ok(Prepared {
             name: policy.name.clone(),
             terms: Arc::new(Terms {
@@ -223,12 +230,13 @@ impl<'a> Preparation<'a> {
             fence,
             programs,
             has_own_root: policy.own_root().is_some(),
-            argv: argv(&place, &arguments)?,
-            envp: envp(policy, self.variables)?,
+            argv: argv(&place, arguments)?,
+            envp: self.envp()?,
             steps: steps(policy, self.variables, self.data, &step_record)?,
             step_record,
             files: self.files()?,
-            work_dir: c_string("the data directory", work_dir.as_bytes())?,
+            work_dir: c_string("the working directory", self.working_directory().as_os_str().as_bytes())?,
+            umask: policy.own_root().map_or(DEFAULT_UMASK, |root| root.umask),
             hostname: match policy.namespaces.uts {
                 true => Some(c_string("the host name", policy.hostname.as_bytes())?),
                 false => None,
@@ -259,7 +267,15 @@ impl Preparation<'_> {
         for folder in &folders {
             datadir::ensure(folder, policy.uid, policy.gid).map_err(|source| failed(folder, source))?;
         }
+        if let Some((data, root)) = folders.first().zip(policy.own_root()) {
+            seed::make_volumes(&self.folder_of_root(), &root.volumes, data, (policy.uid, policy.gid))
+                .map_err(|source| failed(&seed::volume_path(data, Path::new("/")), source))?;
+        }
         Ok(record)
+    }
+
+    fn folder_of_root(&self) -> PathBuf {
+        self.root_folder.map_or_else(|| Path::new(ROOTS).join(&self.policy.name), PathBuf::from)
     }
 
     fn view(&self, binary: &Path, loader: Option<&Path>) -> Result<root::View, PrepareError> {
@@ -283,14 +299,17 @@ impl Preparation<'_> {
         root: &OwnRoot,
         binary: &Path,
     ) -> Result<(root::View, Vec<PathBuf>), PrepareError> {
-        let folder = self.root_folder.map_or_else(|| Path::new(ROOTS).join(&self.policy.name), PathBuf::from);
+        let folder = self.folder_of_root();
         let mut programs =
             Vec::from_iter(root.programs.iter().cloned().chain(own::usual_loaders(root, &folder)));
         for program in self.policy.started_programs().map(PathBuf::as_path).chain([binary]) {
             let missing =
                 |source| PrepareError::Binary { path: root::backing(Some(&folder), program), source };
-            programs.extend(elf::loader(&own::locate_in_root(&folder, program).map_err(missing)?)?);
-            programs.push(program.into());
+            let file = own::locate_in_root(&folder, program).map_err(missing)?;
+            // Such a service may start with a script.
+            if !root.executes_all {
+                programs.extend(elf::loader(&file)?.into_iter().chain([program.into()]));
+            }
         }
         let mut view = self.view(binary, None)?;
         view.write_accounts(self.policy);
@@ -402,17 +421,6 @@ fn argv(binary: &Path, arguments: &[String]) -> Result<Vec<CString>, PrepareErro
         argv.push(c_string("an argument", argument.as_bytes())?);
     }
     Ok(argv)
-}
-
-fn envp(policy: &Policy, variables: &Variables) -> Result<Vec<CString>, PrepareError> {
-    let mut pairs = policy.expand_env(variables);
-    if matches!(policy.readiness, Readiness::Notify { .. }) {
-        pairs.push(("NOTIFY_SOCKET".to_owned(), root::NOTIFY_SOCKET.to_owned()));
-    }
-    pairs
-        .into_iter()
-        .map(|(name, value)| c_string("the environment", format!("{name}={value}").as_bytes()))
-        .collect()
 }
 
 fn steps(

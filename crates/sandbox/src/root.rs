@@ -3,6 +3,7 @@
 
 mod imitation;
 pub(crate) mod own;
+pub(crate) mod seed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString};
@@ -18,7 +19,7 @@ use nix::sys::socket::sockopt::PassCred;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, bind, setsockopt, socket};
 use nix::sys::stat::{FileStat, Mode, SFlag, fstat, mknodat, stat};
 use nix::unistd::symlinkat;
-use orama_policy::{Device, Readiness, Spec};
+use orama_policy::{Device, Policy, Readiness, Spec};
 
 use crate::error::{PrepareError, SpawnError, Stage};
 use crate::landlock::Rights;
@@ -93,13 +94,19 @@ pub(crate) struct View {
     tmp_options: [(&'static CStr, CString); 5],
     notify: bool,
     host_proc: bool,
+    /// Whether every file may be executed, also in writable places.
+    executes_all: bool,
+    /// The places of the temporary folders besides /tmp.
+    temporary: Vec<PathBuf>,
+    /// The own root from which they are filled, and the user and group that they belong to.
+    seed: (PathBuf, (u32, u32)),
 }
 
 impl View {
     /// `binary` is what is started, mostly the policy's own, and is shown at [`binary_place`]; `data` as in
     /// [`backing`].
     pub(crate) fn new(
-        spec: &Spec,
+        spec: &Policy,
         binary: &Path,
         dynamic: bool,
         data: Option<&Path>,
@@ -113,20 +120,24 @@ impl View {
             tmp_options: tmp_options(spec),
             notify: matches!(spec.readiness, Readiness::Notify { .. }),
             host_proc: spec.filesystem.host_proc,
+            executes_all: spec.own_root().is_some_and(|root| root.executes_all),
+            temporary: spec.own_root().map(|root| root.temporary.clone()).unwrap_or_default(),
+            seed: (PathBuf::new(), (spec.uid, spec.gid)),
         };
+        let names = spec.own_root().and_then(|root| root.moved_names()).unwrap_or(Path::new(LIVE_ETC));
         let listed: BTreeSet<&PathBuf> =
             spec.filesystem.readable.iter().chain(&spec.filesystem.writable).collect();
         let unlisted =
             PUBLIC_ETC.iter().map(Path::new).filter(|path| !listed.iter().any(|listed| listed == path));
         for path in unlisted {
-            match fs::read_link(path) {
-                Ok(target) if target.starts_with(LIVE_ETC) => view.links.push((path.to_owned(), target)),
+            match fs::read_link(path).unwrap_or_default().strip_prefix(LIVE_ETC) {
+                Ok(file) => view.links.push((path.to_owned(), names.join(file))),
                 _ if path.exists() => view.show(path, path, Rights::Read, false)?,
                 _ => {}
             }
         }
         if !view.links.is_empty() {
-            view.show(Path::new(LIVE_ETC), Path::new(LIVE_ETC), Rights::Read, false)?;
+            view.show(names, Path::new(LIVE_ETC), Rights::Read, false)?;
         }
         for path in LIBRARIES.iter().map(Path::new).filter(|_| dynamic) {
             match fs::read_link(path) {
@@ -148,6 +159,11 @@ impl View {
         }
         for path in &spec.filesystem.writable {
             view.show(path, &backing(data, path), Rights::Write, true)?;
+        }
+        if let Some((data, root)) = spec.data_dir().map(|path| backing(data, path)).zip(spec.own_root()) {
+            for volume in &root.volumes {
+                view.show(volume, &seed::volume_path(&data, volume), Rights::Write, true)?;
+            }
         }
         view.show(&binary_place(binary), binary, Rights::Execute, false)?;
         view.shown.sort_by(|left, right| left.path.cmp(&right.path));
@@ -191,7 +207,7 @@ impl View {
         for name in ["proc", "dev", "tmp"] {
             directories(root.as_fd(), Path::new(name)).map_err(skeleton)?;
         }
-        for path in &self.folders {
+        for path in self.folders.iter().chain(&self.temporary) {
             directories(root.as_fd(), relative(path)).map_err(skeleton)?;
         }
         for (path, text) in &self.written {
@@ -200,7 +216,8 @@ impl View {
         let mut mounts = Vec::with_capacity(self.shown.len() + 1);
         let mut rights = Vec::with_capacity(self.shown.len() + 1);
         for shown in &self.shown {
-            let (mount, status) = shown.clone_mount().map_err(|source| shown.failed(source))?;
+            let (mount, status) =
+                shown.clone_mount(self.writable_attributes()).map_err(|source| shown.failed(source))?;
             mount_point(root.as_fd(), &shown.path, &status).map_err(|source| shown.failed(source))?;
             rights.push((shown.rights, status.st_mode & libc::S_IFMT == libc::S_IFREG));
             mounts.push(mount);
@@ -215,7 +232,8 @@ impl View {
         mounts.push(self.build_dev().map_err(|source| SpawnError::parent(Stage::BuildDev, None, source))?);
         rights.push((Rights::Devices, false));
         sys::set_mount_attributes(root.as_fd(), MOUNT_ATTR_RDONLY, 0).map_err(skeleton)?;
-        Ok(Root { root, mounts, rights, notify })
+        let everywhere = if self.executes_all { Rights::Execute } else { Rights::Read };
+        Ok(Root { root, mounts, rights, everywhere, notify })
     }
 
     /// Flags and options with which its /proc is mounted.
@@ -228,12 +246,28 @@ impl View {
         }
     }
 
-    /// The private /tmp of one start.
-    pub(crate) fn build_tmp(&self) -> Result<OwnedFd, SpawnError> {
+    fn writable_attributes(&self) -> u64 {
+        MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | if self.executes_all { 0 } else { MOUNT_ATTR_NOEXEC }
+    }
+
+    /// The private /tmp of one start and its other temporary folders, each with its place.
+    pub(crate) fn build_temporary(&self) -> Result<Vec<(OwnedFd, CString)>, SpawnError> {
         let options: Vec<(&CStr, &CStr)> =
             self.tmp_options.iter().map(|(key, value)| (*key, value.as_c_str())).collect();
-        sys::tmpfs(&options, MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOEXEC)
-            .map_err(|source| SpawnError::parent(Stage::BuildTmp, None, source))
+        let empty = || sys::tmpfs(&options, self.writable_attributes());
+        let tmp = empty().map_err(|source| SpawnError::parent(Stage::BuildTmp, None, source))?;
+        let mut seeder = seed::Seeder::of_temporary_folders(&self.seed.0, self.seed.1);
+        let mut filled = |place: &PathBuf| {
+            let mount = empty()?;
+            seeder.fill(place, format!("/proc/self/fd/{}", mount.as_raw_fd()).as_ref())?;
+            Ok((mount, CString::new(place.as_os_str().as_bytes())?))
+        };
+        let others = self.temporary.iter().map(|place| {
+            filled(place).map_err(|error| {
+                SpawnError::parent(Stage::ShowPath, Some(place.display().to_string()), error)
+            })
+        });
+        [Ok((tmp, c"/tmp".into()))].into_iter().chain(others).collect()
     }
 
     /// The places of [`Root::mounts`], relative to the new root and in the same order.
@@ -275,7 +309,7 @@ impl Shown {
         SpawnError::parent(Stage::ShowPath, Some(self.source.display().to_string()), source)
     }
 
-    fn clone_mount(&self) -> io::Result<(OwnedFd, FileStat)> {
+    fn clone_mount(&self, writable: u64) -> io::Result<(OwnedFd, FileStat)> {
         let object = sys::open_path(&self.source, self.strict)?;
         let status = fstat(object.as_fd())?;
         let kind = status.st_mode & libc::S_IFMT;
@@ -287,7 +321,7 @@ impl Shown {
         let attributes = match self.rights {
             // On a noexec mount nothing can be mapped as code.
             Rights::Execute | Rights::Map => quiet | MOUNT_ATTR_RDONLY,
-            Rights::Write => quiet | MOUNT_ATTR_NOEXEC,
+            Rights::Write => writable,
             Rights::Read | Rights::Devices => quiet | MOUNT_ATTR_NOEXEC | MOUNT_ATTR_RDONLY,
         };
         sys::set_mount_attributes(mount.as_fd(), attributes, 0)?;
@@ -301,6 +335,8 @@ pub(crate) struct Root {
     pub mounts: Vec<OwnedFd>,
     /// For Landlock, of each mount, and whether it is a file.
     rights: Vec<(Rights, bool)>,
+    /// What may be done with all that is shown.
+    everywhere: Rights,
     /// The receiving end of [`NOTIFY_SOCKET`].
     pub notify: Option<OwnedFd>,
 }
@@ -309,9 +345,10 @@ impl Root {
     /// What the Landlock domain of a start grants. Everything shown may be read: the root says so for all.
     pub(crate) fn rights<'a>(
         &'a self,
-        tmp: &'a OwnedFd,
+        temporary: &'a [(OwnedFd, CString)],
     ) -> impl Iterator<Item = (BorrowedFd<'a>, Rights, bool)> {
-        let own = [(self.root.as_fd(), Rights::Read, false), (tmp.as_fd(), Rights::Write, false)];
+        let own = temporary.iter().map(|(mount, _)| (mount.as_fd(), Rights::Write, false));
+        let own = own.chain([(self.root.as_fd(), self.everywhere, false)]);
         let shown = self.mounts.iter().zip(&self.rights);
         let shown = shown.filter(|(_, (rights, _))| !matches!(rights, Rights::Read | Rights::Map));
         shown.map(|(mount, (rights, is_file))| (mount.as_fd(), *rights, *is_file)).chain(own)

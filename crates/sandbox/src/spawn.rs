@@ -82,12 +82,12 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
         *template = Some(Template::build(&prepared.view, prepared.namespaces.pid)?);
     }
     let template = template.as_ref().ok_or_else(nothing)?;
-    let tmp = prepared.view.build_tmp()?;
+    let temporary = prepared.view.build_temporary()?;
     let programs = open_programs(prepared, template)?;
     let programs = programs.iter().map(|(program, is_file)| (program.as_fd(), Rights::Execute, *is_file));
     let domain = prepared
         .fence
-        .build(template.root.rights(&tmp).chain(programs))
+        .build(template.root.rights(&temporary).chain(programs))
         .map_err(|source| SpawnError::parent(Stage::BuildDomain, None, source))?;
     let notify = template.root.notify.as_ref().map(fresh).transpose();
     let notify = notify.map_err(|source| SpawnError::parent(Stage::Streams, None, source))?;
@@ -104,12 +104,16 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
 
     let binary = argv.first().ok_or_else(nothing)?;
     let argv = pointers(argv);
-    let envp = pointers(&prepared.envp);
+    let envp =
+        Vec::from_iter(prepared.envp.iter().map(|pair| pair.as_ptr().cast()).chain([std::ptr::null()]));
+    let temporary =
+        Vec::from_iter(temporary.iter().map(|(mount, place)| (mount.as_raw_fd(), place.as_c_str())));
     let report = Report::default();
     let plan = Plan {
         hostname: prepared.hostname.as_deref(),
         own_network: prepared.namespaces.net,
-        tmp: tmp.as_raw_fd(),
+        temporary: &temporary,
+        umask: prepared.umask,
         own_proc: prepared.namespaces.pid.then(|| prepared.view.proc()),
         work_dir: &prepared.work_dir,
         stdio: stdio.each_ref().map(AsRawFd::as_raw_fd),

@@ -28,6 +28,9 @@ impl Shipment {
         tree: Tree<'_>,
     ) -> Result<PathBuf, ShipError> {
         let (name, folder) = (&policy.name, tree.0.join(&root.folder));
+        if root.is_image {
+            return Err(refused(tree.0, format!("the [root] of {name} is an image; use `orama deploy`")));
+        }
         if !folder.is_dir() {
             return Err(refused(
                 &folder,
@@ -99,7 +102,9 @@ fn list(folder: &Path, root: &OwnRoot) -> Result<Vec<Entry>, ShipError> {
     let (mut listed, mut unfit, mut open) = (Vec::new(), Vec::new(), tree::entries(folder)?);
     while let Some(from) = open.pop() {
         let path = Path::new("/").join(from.strip_prefix(folder).unwrap_or(&from));
-        if root.hides(&path) {
+        // Volumes and temporary folders begin with what the root has there.
+        let mut seeded = root.volumes.iter().chain(&root.temporary);
+        if root.hides(&path) && !seeded.any(|mount| path.starts_with(mount) || mount.starts_with(&path)) {
             continue;
         }
         let found = from.symlink_metadata().map_err(unreadable(&from))?;
@@ -153,6 +158,9 @@ fn check_programs(
         let file = find(path)?;
         let is_executable = file.metadata().is_ok_and(|it| it.is_file() && it.permissions().mode() & 1 != 0);
         let elf = if is_executable { read_elf(&file)? } else { None };
+        if is_executable && elf.is_none() && root.executes_all {
+            continue;
+        }
         let why = "it is not an executable ELF program; for a script, name its interpreter and pass it as an argument";
         let elf = elf.ok_or_else(|| refused(path, why))?;
         elf.interpreter.iter().try_for_each(|loader| find(Path::new(loader)).map(drop))?;

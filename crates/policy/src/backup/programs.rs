@@ -47,7 +47,9 @@ impl BackupPrograms {
     pub(crate) fn check(report: &mut Report<'_>, file: &raw::File) -> Option<Self> {
         let raw = file.backup.as_ref()?.programs.as_ref()?;
         let mut command = |field: &str, words: &[Spanned<String>]| {
-            if file.root.is_none() && words[0].get_ref() != file.binary.get_ref() {
+            if file.root.is_none()
+                && file.binary.as_ref().is_some_and(|it| it.get_ref() != words[0].get_ref())
+            {
                 let what = format!("`{field}` needs [root]: without it a service has only its binary");
                 report.add(words[0].span(), what);
             }

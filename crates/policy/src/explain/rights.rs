@@ -12,21 +12,25 @@ use crate::space::Space;
 use crate::spec::{LandlockMode, Spec};
 use crate::verdict::may;
 
-pub(super) fn files(spec: &Spec) -> Vec<String> {
+pub(super) fn files(spec: &Policy) -> Vec<String> {
     let shown = |paths: &[std::path::PathBuf]| {
         let paths: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
         listed(&paths)
     };
     let filesystem = &spec.filesystem;
-    let mut lines = Vec::new();
+    let (mut lines, root) = (Vec::new(), spec.own_root());
+    let is_working_there = !root.is_some_and(|root| root.is_image || root.working_directory.is_some());
     lines.push(match spec.data_dir() {
+        None if root.is_some_and(|root| !root.temporary.is_empty()) => "keeps no data".to_owned(),
         None => "may write only to its private /tmp".to_owned(),
         Some(data) => {
             let others = &filesystem.writable[1..];
             let more = if others.is_empty() { String::new() } else { format!(", and {}", shown(others)) };
-            format!("may write to {} (its data and working directory){more}", data.display())
+            let role = if is_working_there { "data and working directory" } else { "data" };
+            format!("may write to {} (its {role}){more}", data.display())
         }
     });
+    lines.extend(root.iter().flat_map(|root| root.grants()));
     if !filesystem.readable.is_empty() {
         lines.push(format!("may read {}", shown(&filesystem.readable)));
     }
@@ -37,8 +41,12 @@ pub(super) fn files(spec: &Spec) -> Vec<String> {
     let devices: Vec<&str> = filesystem.devices.iter().map(|device| device.name()).collect();
     lines.push(format!("has a private /tmp of {}, cleared when it exits", size(filesystem.tmp_bytes)));
     lines.push(format!(
-        "sees its binary, the machine's libraries, the public part of /etc, the devices {}, and only its own \
-         processes in /proc",
+        "sees {}, the devices {}, and only its own processes in /proc",
+        if root.is_some() {
+            "its root"
+        } else {
+            "its binary, the machine's libraries, the public part of /etc"
+        },
         listed(&devices)
     ));
     let sys = if filesystem.host_sys { "" } else { " no /sys," };

@@ -62,11 +62,12 @@ fn reserved_ports(list: &mut Findings<'_>, profile: &Profile<'_>) {
 fn program(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
     let name = policy.binary.file_name().unwrap_or_default().to_string_lossy();
-    if is_interpreter(&name) && policy.own_root().is_none() {
+    if let Some(binary) = raw.binary.as_ref().filter(|_| is_interpreter(&name) && policy.own_root().is_none())
+    {
         let what = format!("`{name}` is an interpreter: an attacker can use it to run arbitrary code");
         list.warn(
             "interpreter",
-            raw.binary.span(),
+            binary.span(),
             what,
             "set `binary` to the service's own executable, or give it a [root]; nodes have no shell",
         );

@@ -28,7 +28,8 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     }
     unused_sets(list, profile);
     let rules = &profile.policy.seccomp.allow;
-    let lists_programs = profile.policy.own_root().is_some_and(|root| !root.programs.is_empty());
+    let lists_programs =
+        profile.policy.own_root().is_some_and(|root| root.executes_all || !root.programs.is_empty());
     for (of_entry, entry) in own(profile) {
         shadowed(list, rules, &of_entry, entry);
         opened(list, &rules[of_entry.start], entry, lists_programs);

@@ -18,8 +18,8 @@ const CLONE_THREAD: u64 = 0x1_0000;
 pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let policy = &profile.policy;
     let reviewed = profile.text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("firewall"));
-    // Neither field existed under the earlier defaults.
-    let recent = !policy.files.is_empty() || !policy.filesystem.libraries.is_empty();
+    // None of these fields existed under the earlier defaults.
+    let recent = !policy.files.is_empty() || !policy.filesystem.libraries.is_empty() || policy.is_deployed();
     let severity = |affected: bool| match (affected, reviewed) {
         (true, _) => Some(Severity::Warning),
         (false, false) => Some(Severity::Note),

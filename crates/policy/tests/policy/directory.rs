@@ -167,6 +167,7 @@ fn every_set_we_ship_is_good_and_used_by_nobody_is_fine() {
         names,
         [
             "base",
+            "container",
             "daemon",
             "files",
             "fsync",

@@ -201,7 +201,7 @@ fn everything_missing_or_of_the_wrong_kind_is_told_at_once() {
         .iter()
         .map(|error| error.split(" (").next().expect("text").to_owned())
         .collect();
-    let expect = ["name", "binary", "user.uid", "seccomp.mode"]
+    let expect = ["name", "user.uid", "seccomp.mode", "binary"]
         .map(|field| format!("p.toml:1:1: `{field}` is missing"));
     assert_eq!(missing, expect);
     let text = GOOD
