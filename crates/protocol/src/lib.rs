@@ -22,6 +22,7 @@ pub mod gateway;
 pub mod genesis;
 pub mod guardian;
 pub mod guardian_store;
+pub mod images;
 pub mod invite;
 pub mod keys;
 pub mod logs;

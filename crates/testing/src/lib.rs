@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 pub mod command_line;
+pub mod images;
 pub mod net;
 pub mod releases;
 pub mod wait;

@@ -64,6 +64,11 @@ pub const PACKAGES: [(Need, &[&str]); 8] = [
             "python3-selenium", // the same
             "python3-aiosmtpd", // a mail server for alarms
             "git",              // the record of passes
+            "busybox",          // the programs of a small container image
+            "runc",             // Podman's runtime
+            "podman",           // what a deployed image is compared with
+            "skopeo",           // every layout of an image
+            "umoci",            // the reference for flattening one
             "python3-venv",     // other wallets, which crates/wallet is tested against
         ],
     ),

@@ -17,7 +17,7 @@ fn the_unit_tiers_packages_are_in_the_manual_and_in_the_default_set_up() {
 fn only_the_benchmark_brings_other_sandboxes() {
     for (command, wanted) in [(For::Image, false), (For::Demo, false), (For::Test, false), (For::Bench, true)]
     {
-        assert_eq!(needed(command).any(|package| package == "runc"), wanted, "{command:?}");
+        assert_eq!(needed(command).any(|package| package == "crun"), wanted, "{command:?}");
         assert!(needed(command).any(|package| package == "squashfs-tools"), "{command:?}");
     }
     assert!(needed(For::Demo).any(|package| package == "dnsmasq-base"), "for --nodes");

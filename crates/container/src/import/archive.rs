@@ -1,0 +1,150 @@
+//! Finds the members of an image's archive or folder by name. An archive that is compressed or cannot seek is first
+//! copied to a temporary file.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
+use std::path::{Component, Path, PathBuf};
+
+use super::no_room;
+use crate::{BYTES_MAX, invalid};
+
+/// Layers may replace each other's files, so an archive can be larger than its image.
+pub(super) const UNPACKED_BYTES_MAX: u64 = 2 * BYTES_MAX;
+const MEMBERS_MAX: usize = 10_000;
+/// The limit for a member's headers, which the tar crate holds in memory.
+pub(super) const HEADER_BYTES_MAX: u64 = 1 << 20;
+const LINKS_MAX: usize = 8;
+
+pub(super) enum Archive {
+    Folder(PathBuf),
+    Tar(File, HashMap<PathBuf, Member>),
+}
+
+pub(super) enum Member {
+    File { start: u64, size: u64 },
+    Link(PathBuf),
+}
+
+/// Returns the content of a stream that may be compressed, and whether it is.
+pub(super) fn decompress<'a>(mut input: impl Read + 'a) -> io::Result<(Box<dyn Read + 'a>, bool)> {
+    let mut magic = Vec::new();
+    input.by_ref().take(6).read_to_end(&mut magic)?;
+    let whole = BufReader::with_capacity(256 << 10, io::Cursor::new(magic.clone()).chain(input));
+    Ok(match magic[..] {
+        [0x1f, 0x8b, ..] => (Box::new(flate2::bufread::MultiGzDecoder::new(whole)), true),
+        // The second is a skippable frame.
+        [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
+            (Box::new(zstd::Decoder::with_buffer(whole)?), true)
+        }
+        [0xfd, b'7', b'z', b'X', b'Z', 0] | [b'B', b'Z', b'h', b'1'..=b'9', b'1', b'A'] => {
+            return Err(invalid("it is compressed with xz or bzip2, and only gzip and zstd can be read"));
+        }
+        _ => (Box::new(whole), false),
+    })
+}
+
+/// Returns the path without `.` and `..`, or `None` if it leads out.
+fn plain(path: &Path) -> Option<PathBuf> {
+    let mut plain = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::Normal(name) => plain.push(name),
+            Component::ParentDir => plain.pop().then_some(())?,
+            Component::CurDir | Component::RootDir | Component::Prefix(_) => {}
+        }
+    }
+    Some(plain)
+}
+
+impl Archive {
+    pub fn open(path: &Path) -> io::Result<Self> {
+        if path.is_dir() {
+            return Ok(Self::Folder(path.into()));
+        }
+        let mut file = File::open(path)?;
+        if !file.metadata()?.is_file() {
+            return Self::read(file);
+        }
+        let is_compressed = decompress(&file)?.1;
+        file.rewind()?;
+        if is_compressed { Self::read(file) } else { Self::list(file) }
+    }
+
+    pub fn read(input: impl Read) -> io::Result<Self> {
+        let (mut input, mut copy) = (decompress(input)?.0, tempfile::tempfile().map_err(no_room)?);
+        let (mut block, mut length) = (Vec::new(), 0);
+        let damaged = |error| invalid(format!("the archive is truncated or damaged: {error}"));
+        while input.by_ref().take(1 << 20).read_to_end(&mut block).map_err(damaged)? > 0 {
+            // Another kind of input is refused before all of it is copied.
+            if length == 0 && block.get(257..262) != Some(b"ustar") {
+                return Err(not_an_archive());
+            }
+            length += block.len() as u64;
+            if length > UNPACKED_BYTES_MAX {
+                return Err(invalid(format!("the archive is over {} GiB", UNPACKED_BYTES_MAX >> 30)));
+            }
+            copy.write_all(&block).map_err(no_room)?;
+            block.clear();
+        }
+        copy.rewind()?;
+        Self::list(copy)
+    }
+
+    fn list(file: File) -> io::Result<Self> {
+        let (length, mut members) = (file.metadata()?.len(), HashMap::new());
+        let truncated = || invalid("the archive is truncated or damaged");
+        let mut archive = tar::Archive::new(&file);
+        for (index, entry) in archive.entries_with_seek()?.enumerate() {
+            let entry = entry.map_err(|_| if index == 0 { not_an_archive() } else { truncated() })?;
+            let (start, size, kind) = (entry.raw_file_position(), entry.size(), entry.header().entry_type());
+            if start.saturating_add(size) > length {
+                return Err(truncated());
+            }
+            if index >= MEMBERS_MAX {
+                return Err(no_image());
+            }
+            let Some(path) = plain(&entry.path()?) else { continue };
+            let member = match entry.link_name()? {
+                Some(target) if kind.is_symlink() => Member::Link(path.with_file_name("").join(target)),
+                Some(target) if kind.is_hard_link() => Member::Link(target.into()),
+                _ => Member::File { start, size },
+            };
+            members.insert(path, member);
+        }
+        if members.is_empty() { Err(not_an_archive()) } else { Ok(Self::Tar(file, members)) }
+    }
+
+    /// Returns `None` if there is no such member. Only one member can be read at a time.
+    pub fn member(&self, name: &str) -> io::Result<Option<io::Take<File>>> {
+        let within = |path: &Path| plain(path).ok_or_else(|| invalid(format!("the path {name:?} leads out")));
+        let mut path = within(name.as_ref())?;
+        let (file, members) = match self {
+            Self::Folder(folder) => {
+                let path = Some(folder.join(path)).filter(|path| path.is_file());
+                return path.map(|path| Ok(File::open(path)?.take(u64::MAX))).transpose();
+            }
+            Self::Tar(file, members) => (file, members),
+        };
+        for _ in 0..LINKS_MAX {
+            match members.get(&path) {
+                Some(Member::Link(target)) => path = within(target)?,
+                Some(Member::File { start, size }) => {
+                    let mut file = file.try_clone()?;
+                    file.seek(SeekFrom::Start(*start))?;
+                    return Ok(Some(file.take(*size)));
+                }
+                None => break,
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn not_an_archive() -> io::Error {
+    invalid("it is not a tar archive")
+}
+
+pub(super) fn no_image() -> io::Error {
+    invalid("it has neither manifest.json nor index.json, so it is truncated or is no saved image")
+}

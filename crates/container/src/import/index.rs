@@ -1,0 +1,289 @@
+//! Finds the one image for x86-64 Linux in a Docker or OCI layout, and verifies every digest on the way to its layers.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+
+use orama_policy::Entrypoint;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use sha2::{Digest as _, Sha256};
+
+use super::Hints;
+use super::archive::{Archive, UNPACKED_BYTES_MAX, decompress, no_image};
+use crate::{Hash, invalid};
+
+const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
+/// The most indexes and manifests that are read.
+const DOCUMENTS_MAX: usize = 256;
+const LAYERS_MAX: usize = 256;
+const NAME_KEYS: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];
+
+pub(super) struct Listing {
+    pub layers: Vec<Layer>,
+    pub entrypoint: Entrypoint,
+    pub hints: Hints,
+}
+
+pub(super) struct Layer {
+    blob: Blob,
+    /// The digest of the uncompressed layer.
+    diff_id: Hash,
+}
+
+#[derive(PartialEq)]
+struct Blob {
+    path: String,
+    /// It is `None` in an archive of Docker before version 25, whose paths are not digests.
+    digest: Option<Hash>,
+}
+
+struct Candidate {
+    name: Option<String>,
+    config: Blob,
+    layers: Vec<Blob>,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum ManifestFile {
+    Docker(Vec<DockerImage>),
+    /// The layout `docker-dir`, whose blobs lie beside it.
+    Folder(Document),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DockerImage {
+    config: String,
+    repo_tags: Option<Vec<String>>,
+    layers: Option<Vec<String>>,
+}
+
+/// An index or a manifest.
+#[derive(Deserialize)]
+struct Document {
+    manifests: Option<Vec<Descriptor>>,
+    config: Option<Descriptor>,
+    layers: Option<Vec<Descriptor>>,
+}
+
+#[derive(Deserialize)]
+struct Descriptor {
+    digest: String,
+    platform: Option<Platform>,
+    annotations: Option<BTreeMap<String, String>>,
+}
+
+#[derive(Deserialize)]
+struct Platform {
+    architecture: Option<String>,
+    os: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Configuration {
+    #[serde(flatten)]
+    platform: Platform,
+    config: Option<Process>,
+    rootfs: Option<RootFs>,
+}
+
+#[derive(Deserialize)]
+struct RootFs {
+    diff_ids: Option<Vec<String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Process {
+    entrypoint: Option<Vec<String>>,
+    cmd: Option<Vec<String>>,
+    env: Option<Vec<String>>,
+    working_dir: Option<String>,
+    exposed_ports: Option<BTreeMap<String, IgnoredAny>>,
+    volumes: Option<BTreeMap<String, IgnoredAny>>,
+    stop_signal: Option<String>,
+}
+
+impl Platform {
+    /// Returns its name if a node cannot run it.
+    fn foreign(&self) -> Option<String> {
+        let [os, architecture] = [&self.os, &self.architecture].map(|it| it.as_deref().unwrap_or("unknown"));
+        ((os, architecture) != ("linux", "amd64")).then(|| format!("{os:.20}/{architecture:.20}"))
+    }
+}
+
+fn digest(text: &str) -> io::Result<Hash> {
+    let hash = text.strip_prefix("sha256:").and_then(|hex| hex.parse().ok());
+    hash.ok_or_else(|| invalid(format!("the digest {text:.80} is no SHA-256")))
+}
+
+fn check_digest(what: &str, found: Hash, expected: Option<Hash>) -> io::Result<()> {
+    match expected.filter(|expected| *expected != found) {
+        Some(expected) => Err(invalid(format!("{what} has the digest {found}, and should have {expected}"))),
+        None => Ok(()),
+    }
+}
+
+impl Blob {
+    fn of(folder: &str, descriptor: &Descriptor) -> io::Result<Self> {
+        digest(&descriptor.digest).map(|hash| Self { path: format!("{folder}{hash}"), digest: Some(hash) })
+    }
+
+    fn named(path: String) -> Self {
+        let name = path.rsplit('/').next().unwrap_or_default();
+        Self { digest: name.trim_end_matches(".json").parse().ok(), path }
+    }
+
+    fn open(&self, archive: &Archive) -> io::Result<impl Read + use<>> {
+        archive.member(&self.path)?.ok_or_else(|| invalid(format!("{:.200} is missing", self.path)))
+    }
+
+    fn parse<T: DeserializeOwned>(&self, archive: &Archive) -> io::Result<T> {
+        let (what, mut bytes) = (format!("{:.200}", self.path), Vec::new());
+        if self.open(archive)?.take(DOCUMENT_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64
+            > DOCUMENT_BYTES_MAX
+        {
+            return Err(invalid(format!("{what} is over {} MiB", DOCUMENT_BYTES_MAX >> 20)));
+        }
+        check_digest(&what, Hash::of(&bytes), self.digest)?;
+        serde_json::from_slice(&bytes).map_err(|error| invalid(format!("{what} is malformed: {error}")))
+    }
+}
+
+impl Candidate {
+    fn of(document: Document, folder: &str, name: Option<String>) -> io::Result<Option<Self>> {
+        let Some(config) = &document.config else { return Ok(None) };
+        let layers = document.layers.iter().flatten().map(|layer| Blob::of(folder, layer));
+        Ok(Some(Self { name, config: Blob::of(folder, config)?, layers: layers.collect::<io::Result<_>>()? }))
+    }
+}
+
+/// Returns the archive's images. Those that an index lists for another platform go into `foreign` instead.
+fn candidates(archive: &Archive, foreign: &mut Vec<String>) -> io::Result<Vec<Candidate>> {
+    if archive.member("manifest.json")?.is_some() {
+        let of_docker = |DockerImage { config, repo_tags, layers }| Candidate {
+            name: repo_tags.into_iter().flatten().next(),
+            config: Blob::named(config),
+            layers: layers.into_iter().flatten().map(Blob::named).collect(),
+        };
+        return Ok(match Blob::named("manifest.json".into()).parse(archive)? {
+            ManifestFile::Docker(images) => images.into_iter().take(DOCUMENTS_MAX).map(of_docker).collect(),
+            ManifestFile::Folder(document) => Vec::from_iter(Candidate::of(document, "", None)?),
+        });
+    }
+    archive.member("index.json")?.ok_or_else(no_image)?;
+    let (mut waiting, mut found) = (vec![(Blob::named("index.json".into()), None::<String>)], Vec::new());
+    for _ in 0..DOCUMENTS_MAX {
+        let Some((blob, name)) = waiting.pop() else { return Ok(found) };
+        let mut document: Document = blob.parse(archive)?;
+        for inner in document.manifests.take().into_iter().flatten() {
+            let own = NAME_KEYS.iter().find_map(|key| inner.annotations.as_ref()?.get(*key).cloned());
+            match inner.platform.as_ref().and_then(Platform::foreign) {
+                Some(platform) => foreign.push(platform),
+                None => waiting.push((Blob::of("blobs/sha256/", &inner)?, name.clone().or(own))),
+            }
+        }
+        found.extend(Candidate::of(document, "blobs/sha256/", name)?);
+    }
+    Err(invalid(format!("it has more than {DOCUMENTS_MAX} manifests")))
+}
+
+pub(super) fn read(archive: &Archive) -> io::Result<Listing> {
+    let (mut foreign, mut usable) = (Vec::new(), Vec::<(Candidate, Configuration)>::new());
+    for candidate in candidates(archive, &mut foreign)? {
+        let configuration: Configuration = candidate.config.parse(archive)?;
+        match configuration.platform.foreign() {
+            Some(platform) => foreign.push(platform),
+            None if usable.iter().any(|(other, _)| other.config == candidate.config) => {}
+            None => usable.push((candidate, configuration)),
+        }
+    }
+    if usable.len() > 1 {
+        let names = usable.iter().take(5).map(|(it, _)| it.name.as_deref().unwrap_or("one without a name"));
+        let names = Vec::from_iter(names).join(", ");
+        return Err(invalid(format!(
+            "it has {} images, among them {names:.300}; save only one",
+            usable.len()
+        )));
+    }
+    let Some((Candidate { name, layers, .. }, configuration)) = usable.pop() else {
+        // BuildKit lists its attestations under this name.
+        return Err(
+            match foreign.iter().find(|platform| *platform != "unknown/unknown").or(foreign.first()) {
+                Some(other) => invalid(format!("it is for {other}; build it with `--platform linux/amd64`")),
+                None => invalid("it has no image"),
+            },
+        );
+    };
+    let diff_ids = configuration.rootfs.and_then(|it| it.diff_ids).unwrap_or_default();
+    if layers.len() != diff_ids.len() || layers.len() > LAYERS_MAX {
+        let (has, lists) = (layers.len(), diff_ids.len());
+        return Err(invalid(format!(
+            "it has {has} layers and digests for {lists}; the limit is {LAYERS_MAX}"
+        )));
+    }
+    let layer = |(blob, diff_id): (Blob, &String)| {
+        blob.open(archive).and_then(|_| Ok(Layer { diff_id: digest(diff_id)?, blob }))
+    };
+    let layers = layers.into_iter().zip(&diff_ids).map(layer).collect::<io::Result<_>>()?;
+    let (entrypoint, hints) = describe(configuration.config.unwrap_or_default(), name);
+    Ok(Listing { layers, entrypoint, hints })
+}
+
+fn describe(process: Process, name: Option<String>) -> (Entrypoint, Hints) {
+    let mut entrypoint = Entrypoint::default();
+    // An empty word is how a Dockerfile clears its base's entry point.
+    entrypoint.program = process.entrypoint.filter(|words| *words != [""]).unwrap_or_default();
+    entrypoint.arguments = process.cmd.unwrap_or_default();
+    entrypoint.environment = process.env.unwrap_or_default();
+    entrypoint.working_directory = process.working_dir.unwrap_or_default();
+    let ports = process.exposed_ports.into_iter().flat_map(BTreeMap::into_keys);
+    let mut tcp_ports =
+        Vec::from_iter(ports.filter_map(|port| port.trim_end_matches("/tcp").parse::<u16>().ok()));
+    tcp_ports.retain(|port| *port != 0);
+    tcp_ports.sort_unstable();
+    tcp_ports.dedup();
+    let volumes = process.volumes.into_iter().flat_map(BTreeMap::into_keys).collect();
+    let stop_signal = process.stop_signal.filter(|signal| !signal.is_empty());
+    (entrypoint, Hints { name, tcp_ports, volumes, stop_signal })
+}
+
+/// Hashes all that is read through it, unless its digest is not needed.
+struct Hashing<R>(R, Option<Sha256>);
+
+impl<R: Read> Read for Hashing<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.0.read(buffer)?;
+        self.1.iter_mut().for_each(|hasher| hasher.update(&buffer[..length]));
+        Ok(length)
+    }
+}
+
+impl<R: Read> Hashing<R> {
+    /// Reads the rest, and compares the digest.
+    fn check(mut self, expected: Option<Hash>) -> io::Result<()> {
+        io::copy(&mut self, &mut io::sink())?;
+        self.1.map_or(Ok(()), |it| check_digest("it", Hash::from_bytes(it.finalize().into()), expected))
+    }
+}
+
+impl Layer {
+    /// Gives the uncompressed layer to `apply`. Its result counts only if the digests are right.
+    pub fn read(
+        &self,
+        archive: &Archive,
+        apply: impl FnOnce(&mut dyn Read) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let digest = self.blob.digest.filter(|digest| *digest != self.diff_id);
+        let mut stored = Hashing(self.blob.open(archive)?, digest.map(|_| Sha256::new()));
+        let mut plain = Hashing(decompress(&mut stored)?.0.take(UNPACKED_BYTES_MAX), Some(Sha256::new()));
+        let applied = apply(&mut plain);
+        // A limit or a path is refused at once. Other errors usually mean a damaged layer, which its digest names.
+        if applied.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+            return applied;
+        }
+        let checked = plain.check(Some(self.diff_id));
+        stored.check(digest).and(checked).and(applied)
+    }
+}
