@@ -9,6 +9,7 @@ mod compat;
 mod diagnosis;
 mod files;
 mod genesis;
+mod image;
 mod keys;
 mod list;
 mod logs;
@@ -54,6 +55,7 @@ use orama_protocol::diagnosis::AGENT_DIAGNOSIS_PATH;
 use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::finalize::AGENT_FINALIZE_PATH;
 use orama_protocol::genesis::{UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
+use orama_protocol::images::AGENT_IMAGE_PATH;
 use orama_protocol::keys::{
     AGENT_KEY_CHECK_PATH, AGENT_RECOVERY_COPY_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH,
 };
@@ -197,6 +199,7 @@ fn routes(config: &mut web::ServiceConfig, node: NodeContext, sources: Sources) 
         .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
         .service(web::resource("/v1/agent/peers").route(delta).put(list::whole).app_data(list))
         .service(resource(AGENT_MOVE_PATH, Method::POST, moves::step).app_data(piece.clone()))
+        .service(resource(AGENT_IMAGE_PATH, Method::PUT, image::receive).app_data(piece.clone()))
         .service(resource(AGENT_FILES_PATH, Method::POST, files::files).app_data(piece))
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))

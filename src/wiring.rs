@@ -132,6 +132,7 @@ pub async fn run_on(
     let release = actors.release_trial(&system, config, timings);
     actors.start_settings((keeper, partition), &shipped, network.uplink.clone(), release, timings);
     orama_actors::homes::start(facts, volume.data.root());
+    orama_actors::images::start(facts, volume.data.root());
     orama_actors::serving::start(facts, volume.data.root());
     names::keep(&settings.run.join(HOSTS), facts)?;
     follow_placement(&actors, network.firewall.clone());

@@ -47,9 +47,10 @@ const UNSAFE_FILES: [&str; 31] = [
 ];
 
 /// Workspace crates that programs around the node may use.
-const FOR_CLUSTER: [&str; 16] = [
+const FOR_CLUSTER: [&str; 17] = [
     "orama-backup",
     "orama-config",
+    "orama-container",
     "orama-failure",
     "orama-files",
     "orama-formats",

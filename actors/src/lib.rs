@@ -21,10 +21,11 @@ pub mod unlock;
 pub mod update;
 pub mod wg;
 
-// The loops that keep the guardian's shares, and the nodes that serve unshared data. They own state as an
-// actor does, but have no mailbox.
+// The loops that keep the guardian's shares, this node's copies of unshared data, deployed images, and the nodes that
+// serve that data. They own state as an actor does, but have no mailbox.
 pub mod held;
 pub mod homes;
+pub mod images;
 pub mod serving;
 
 // The links to all actors, what they share, and the items of earlier releases.

@@ -167,7 +167,7 @@ impl ServiceActor {
     fn apply(&mut self, event: Event, context: &mut Context<Self>) {
         let before = self.state.phase;
         // The settings may have moved the service off this node, or held it, while the request was queued.
-        if matches!(event, Event::Start | Event::Restart(_)) && !self.links.facts.may_run(&self.plan.name) {
+        if matches!(event, Event::Start | Event::Restart(_)) && !self.links.facts.may_start(&self.plan.name) {
             return;
         }
         self.follow_profile(&event);

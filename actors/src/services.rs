@@ -244,19 +244,23 @@ impl ServicesActor {
         }
     }
 
-    /// Stops the services with unshared data that may no longer run, and starts those that now may.
+    /// Stops the services that their data or their image keeps from running, and starts those that now may.
     fn follow_holds(&mut self) {
         let facts = self.to.facts.clone();
         for entry in self.services.table.entries() {
             let name = &entry.plan.name;
-            if !facts.policy(name).is_some_and(|policy| policy.has_unshared_data()) {
+            if !facts.policy(name).is_some_and(|policy| policy.has_unshared_data() || policy.is_deployed()) {
                 continue;
             }
-            if !facts.may_run(name) {
+            if !facts.may_start(name) {
                 self.barred.borrow_mut().insert(name.clone());
-                // A service that waits for the boot's check is not counted as stopped on purpose.
-                if facts.held_by(name) != Some(Hold::Checking) || facts.run(name).is_some() {
-                    let _ = entry.link.tell(service::Stop { why: "its data is not current here".into() });
+                // A service that waits for the boot's check or for its image is not counted as stopped on purpose.
+                let (is_due, why) = match facts.may_run(name) {
+                    true => (!facts.is_at_rest(name), "it has no image here"),
+                    false => (facts.held_by(name) != Some(Hold::Checking), "its data is not current here"),
+                };
+                if is_due || facts.run(name).is_some() {
+                    let _ = entry.link.tell(service::Stop { why: why.into() });
                 }
             } else if self.barred.get_mut().remove(name) {
                 self.start_late(name);
@@ -269,7 +273,12 @@ impl ServicesActor {
     fn advance(&mut self, context: &mut Context<Self>) {
         let mut order = self.services.table.order();
         let facts = &self.to.facts;
-        order.retain(|node| facts.may_run(&node.name) || facts.held_by(&node.name) == Some(Hold::Checking));
+        // The boot waits for the checks of a disk and of an image, but not for what they find missing.
+        order.retain(|node| {
+            let name = &node.name;
+            let is_checked = facts.held_by(name) == Some(Hold::Checking);
+            (facts.may_run(name) || is_checked) && (facts.image_of(name).is_ok() || facts.is_verifying(name))
+        });
         let Some(Starting { requested, acknowledged }) = &mut self.starting else { return };
         let services = self.to.facts.services();
         let settled: BTreeMap<String, bool> = order
@@ -298,7 +307,7 @@ impl ServicesActor {
         }
         for name in order::may_start(&order, requested, &settled) {
             let Some(table::Entry { plan, link, .. }) = self.services.table.get(&name) else { continue };
-            if waits(&plan, facts) || !facts.may_run(&name) {
+            if waits(&plan, facts) || !facts.may_start(&name) {
                 continue;
             }
             requested.insert(name.clone());
@@ -351,7 +360,7 @@ impl ServicesActor {
         if !self.to.facts.runs_here(name) {
             return Err(OrderError::TurnedOff(name.into()));
         }
-        if let Some(reason) = self.to.facts.hold(name) {
+        if let Some(reason) = self.to.facts.why_waiting(name) {
             self.barred.borrow_mut().insert(name.into());
             return Err(OrderError::NotNow { name: name.into(), phase: "holding it", reason });
         }

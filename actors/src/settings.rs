@@ -297,7 +297,7 @@ impl Setup {
 
     async fn report_profile(
         &self,
-        ProfileReport { service, stored, sequence, change, detail }: ProfileReport,
+        ProfileReport { service, stored, sequence, change, detail, .. }: ProfileReport,
     ) -> bool {
         let (file, alarm) = (profile_file(&service), format!("profile-{service}"));
         let written = self.write(move |files| files.write(&file, &stored)).await;
@@ -336,9 +336,10 @@ impl Actor for SettingsActor {
         context.add_message_stream(on_change(facts, facts.secrets().watch_credentials(), Reconcile));
         context.add_message_stream(on_change(facts, facts.watch_machines(), Place));
         // A node learns a service's first home from its peers, and from then on has no trial of it to wait for.
-        let (known, mut away) = (facts.clone(), facts.away_from_home());
+        // A new version is tried once its image is installed.
+        let (known, mut away) = (facts.clone(), (facts.away_from_home(), facts.images()));
         let has_moved = move |_: &Reconcile| {
-            let now = known.away_from_home();
+            let now = (known.away_from_home(), known.images());
             std::future::ready(std::mem::replace(&mut away, now.clone()) != now)
         };
         context.add_message_stream(on_change(facts, facts.watch_profiles(), Reconcile).filter(has_moved));
@@ -389,13 +390,21 @@ impl Handler<Reconcile> for SettingsActor {
     fn handle(&mut self, _: Reconcile, context: &mut Self::Context) -> Self::Result {
         self.handle(Place, context);
         let (setup, (mut latest, node_id)) = (Rc::clone(&self.setup), inputs(&self.setup.facts));
-        latest.away = setup.facts.away_from_home();
+        (latest.away, latest.images) = (setup.facts.away_from_home(), setup.facts.images());
         let is_worker = setup.facts.is_worker(&node_id);
         let plan =
             setup.state.step(|machine| machine.step(&latest, &node_id, is_worker, &setup.runs.borrow()));
         plan.settings.into_iter().for_each(|settings| setup.facts.publish_settings(PUBLISHER, settings));
         setup.changes.send_replace(plan.changes);
-        plan.profiles.iter().for_each(|report| setup.publish_credentials(report));
+        for report in &plan.profiles {
+            setup.publish_credentials(report);
+            // A deployed service gets its first version without a trial.
+            if report.active.policy.is_deployed()
+                && setup.facts.active(&report.service).is_some_and(|it| !it.is(&report.active))
+            {
+                setup.facts.publish_stored_profile(PUBLISHER, report.active.clone());
+            }
+        }
         let reported = async move {
             let mut is_stored = true;
             // The volume may have been closed during a trial, and nothing may be written to its empty mount

@@ -215,7 +215,11 @@ impl<P: Peers> Setup<P> {
             }
             (Kind::Profile { new, .. }, None) => {
                 let revision = new.revision.as_deref().unwrap_or("of the release");
-                self.restart(new, format!("trying profile {revision} in {} mode", new.mode()));
+                let why = match new.image {
+                    Some(image) => format!("trying image {:.12}", image.to_string()),
+                    None => format!("trying profile {revision} in {} mode", new.mode()),
+                };
+                self.restart(new, why);
             }
         }
     }

@@ -41,8 +41,11 @@ impl Unconfined {
     ) -> Result<Option<Box<dyn Child>>, Failure> {
         let shipped = || self.policies.iter().find(|policy| policy.name == service).cloned();
         let policy = self.facts.policy(service).or_else(shipped).ok_or("the service has no profile")?;
-        if policy.own_root().is_some() {
-            return Err("a service with [root] needs a sandbox; use `orama dev up --image`".into());
+        if policy.own_root().is_some() || policy.has_secret_env() {
+            return Err(
+                "a service with [root] or secret variables needs a sandbox; use `orama dev up --image`"
+                    .into(),
+            );
         }
         let variables = self.facts.variables().ok_or("the node has no name yet")?;
         let expand = |template| policy.expand(template, &variables);

@@ -18,7 +18,7 @@ const GATEWAY_LAYERS: Layers = &["server", "wiring", "api", "controllers", "regi
 const CLI_LAYERS: Layers = &[
     "alarms audit backup bundle certificate cluster config connect dev env finalize image login mesh monitor node operator \
      owner policy reference release secret service status",
-    "archive backup_client cluster_name recover replicas rotate",
+    "archive backup_client cluster_name container recover replicas rotate",
     "ownership statement wallet",
     "connection consent environment fleet removed selection",
     "agent gateway node_file tunnel",
@@ -28,7 +28,7 @@ const CLI_LAYERS: Layers = &[
 const ACTOR_LAYERS: Layers = &[
     "registry",
     "boot",
-    "enroll health held membership serving trials update",
+    "enroll health held images membership serving trials update",
     "secrets settings statements unlock",
     "services",
     "service",
@@ -177,7 +177,7 @@ fn the_actors_imports_point_down_and_form_no_cycle() {
 
 #[test]
 fn each_top_level_module_of_the_actors_is_an_actor_in_the_registry() {
-    const OTHERS: [&str; 7] = ["compat", "held", "homes", "lib", "registry", "serving", "shared"];
+    const OTHERS: [&str; 8] = ["compat", "held", "homes", "images", "lib", "registry", "serving", "shared"];
     let sources = BTreeMap::from_iter(sources());
     let registry = &sources["actors/src/registry.rs"];
     for (path, text) in &sources {

@@ -15,8 +15,8 @@ use super::*;
 use crate::facts::Facts;
 use crate::facts::standing::Standing;
 use crate::settings::Shipped;
-use crate::trials::MeshPeers;
 use crate::trials::tests::{Running, until};
+use crate::trials::{Answer, Peers};
 
 const SIGNER: u8 = 1;
 const OTHER_SIGNER: u8 = 2;
@@ -37,7 +37,19 @@ fn key(byte: u8) -> SecretKey {
 struct Node {
     house: House,
     volume: TempDir,
-    actors: Running,
+    actors: Running<Alone>,
+}
+
+struct Alone;
+
+impl Peers for Alone {
+    fn others(&self) -> Option<Vec<std::net::Ipv4Addr>> {
+        Some(Vec::new())
+    }
+
+    async fn ask(&self, _: std::net::Ipv4Addr, _: &str) -> Answer {
+        Answer::Silent
+    }
 }
 
 impl Node {
@@ -62,8 +74,9 @@ impl Node {
             ReleaseProfile { service: "app".into(), text, signers, threshold: 1, ..Default::default() };
         let shipped = [Shipped { policy, release: Arc::new(release) }];
         let settings = Running::attach(facts, services, None, &shipped, volume.path());
-        let actors = Running::start(settings, MeshPeers(facts.clone()), Duration::from_secs(40), None);
+        let actors = Running::start(settings, Alone, Duration::from_secs(40), None);
         crate::homes::start(facts, volume.path());
+        crate::images::start(facts, volume.path());
         crate::serving::start(facts, volume.path());
         actors.unlock().await;
         house.start().await;
@@ -88,6 +101,10 @@ impl Node {
 
     /// Sends the next settings, which have these declarations.
     async fn hears(&self, settings: &str, declared: &[(&str, String)], signer: u8) {
+        self.hears_document(&Self::document(settings, declared, signer)).await;
+    }
+
+    fn document(settings: &str, declared: &[(&str, String)], signer: u8) -> Document {
         let mut document = Document::parse(settings, &Document::default()).unwrap();
         for (name, text) in declared {
             let release =
@@ -96,7 +113,7 @@ impl Node {
             let declaration = Declaration::new(text.clone(), vec![signature.to_string()]);
             document = document.with_declaration(name, Some(declaration)).unwrap();
         }
-        self.hears_document(&document).await;
+        document
     }
 
     async fn hears_document(&self, document: &Document) {
@@ -274,3 +291,6 @@ async fn neither_a_panic_nor_unreadable_declarations_stop_it() {
     assert!(!alive(pid));
     node.house.stop_all().await;
 }
+
+#[path = "deployed_tests.rs"]
+mod deployed;

@@ -279,7 +279,8 @@ async fn a_job_that_runs_again_after_a_failure_holds_up_no_service_and_reports_i
     let facts = &house.registry.facts;
     let release =
         serde_json::json!({ "service": "job-0", "text": text, "sets": {}, "signers": [], "threshold": 0 });
-    let active = crate::facts::Active { policy, revision: None, credentials: Default::default() };
+    let active =
+        crate::facts::Active { policy, revision: None, credentials: Default::default(), image: None };
     let (release, standing) = (Arc::new(serde_json::from_value(release).unwrap()), Standing::Shipped);
     facts.publish_list(Publisher::for_test(), vec![Listed { release, active, standing }]);
     house.start().await;

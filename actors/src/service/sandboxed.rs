@@ -110,7 +110,8 @@ impl SandboxLauncher {
         let joins = Some(seat).filter(|seat| !policy.cluster.join.is_empty() && !seat.has_joined());
         let replica =
             super::replicas::Record::load(service, &self.volume_root).map_err(|error| chain(&error))?;
-        let common = if policy.files.is_empty() { None } else { Some(replica.certify(self.common(policy)?)) };
+        let common = if policy.needs_secrets() { Some(replica.certify(self.common(policy)?)) } else { None };
+        let image = self.facts.image_of(service).map_err(LaunchFailure)?;
         let fitted = lock(&self.limits).fitted(policy, &written);
         let mut preparation = Preparation::new(&fitted, &variables);
         if !self.has_own_kernel {
@@ -118,6 +119,9 @@ impl SandboxLauncher {
         }
         if let Some(common) = &common {
             preparation = preparation.common(common);
+        }
+        if let Some(image) = &image {
+            preparation = preparation.image(&image.root, &image.entrypoint);
         }
         let prepared = preparation.prepare().map_err(|error| chain(&error))?;
         replica.hand_over(policy, &variables.node_id).map_err(|error| chain(&error))?;

@@ -27,6 +27,7 @@ pub struct Change {
 }
 
 #[derive(Clone)]
+#[expect(clippy::large_enum_variant, reason = "a node has one for each pending change")]
 pub(crate) enum Kind {
     /// A new network. `is_retry` is set if it could not be tried last time, because no peer answered.
     Network { old: UplinkConfig, new: UplinkConfig, is_retry: bool },
@@ -52,6 +53,9 @@ pub(crate) struct Stored {
     /// update to a release with other signers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) approval: Option<String>,
+    /// The version of a deployed service that is in use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) image: Option<orama_release::Hash>,
 }
 
 #[derive(Clone)]

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use orama_config::settings::credentials::Values;
 use orama_config::settings::declarations::Declaration;
+use orama_config::settings::deployments::Version;
 use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Settings};
 use orama_protocol::statement::{Body as _, OwnerStatement};
+use orama_release::Hash;
 
 use crate::describe;
+use crate::facts::images::{ImageState, Images};
 
 #[derive(Default)]
 pub(super) struct Latest {
@@ -23,6 +26,10 @@ pub(super) struct Latest {
     pub homes: BTreeMap<String, Home>,
     /// It is `None` if the settings are missing, or this release cannot read their declarations.
     pub declarations: Option<BTreeMap<String, Declaration>>,
+    /// The images of each deployed service, oldest first. It is `None` in the same cases.
+    pub deployed: Option<BTreeMap<String, Vec<Hash>>>,
+    /// The images that this node has.
+    pub images: Images,
     /// The services that run only at their home, which is another node.
     pub away: BTreeSet<String>,
 }
@@ -30,10 +37,17 @@ pub(super) struct Latest {
 impl Latest {
     pub const KIND: &str = Document::KIND;
 
+    pub fn image_state(&self, service: &str, image: Hash) -> Option<&ImageState> {
+        self.images.get(&(service.into(), image))
+    }
+
     pub fn of(statement: Option<OwnerStatement>) -> Self {
         let Some(statement) = statement else { return Self::default() };
         let document = Document::of(&statement);
         let declarations = document.as_ref().ok().and_then(|it| it.declarations().ok());
+        let images =
+            |(name, versions): (String, Vec<Version>)| (name, versions.iter().map(|it| it.image).collect());
+        let deployed = document.as_ref().ok().and_then(|it| it.deployments().ok());
         let ((settings, problems), credentials, homes) = match document {
             Ok(document) => (document.lenient(), document.credentials(), document.homes()),
             Err(error) => ((Settings::default(), vec![describe(&error)]), BTreeMap::new(), BTreeMap::new()),
@@ -46,6 +60,8 @@ impl Latest {
             credentials,
             homes,
             declarations,
+            deployed: deployed.map(|all| all.into_iter().map(images).collect()),
+            images: Images::new(),
             away: BTreeSet::new(),
         }
     }

@@ -93,6 +93,7 @@ impl Placer {
         };
         Placement {
             revision: latest.sequence,
+            images: latest.deployed.clone(),
             control_plane: self.pinned.iter().filter(|(_, why)| why.is_none()).map(place).collect(),
             workers,
             assigned: named.iter().map(assign).collect(),

@@ -9,12 +9,14 @@ use orama_config::settings::credentials::{INHERITED, Values};
 use orama_config::settings::services::{Resolved, Service};
 use orama_protocol::node_id;
 use orama_protocol::profiles::ProfileChange;
+use orama_release::Hash;
 
 use super::change::{Change, Kind, Outcome, Stored};
 use super::latest::Latest;
 use super::placement::{Shipped, runs_on_worker};
 use crate::facts::Active;
 use crate::facts::Listed;
+use crate::facts::images::ImageState;
 use crate::facts::standing::Standing;
 
 #[derive(Clone)]
@@ -46,6 +48,7 @@ enum Removal {
 pub(super) struct ProfileReport {
     pub service: String,
     pub stored: Stored,
+    pub active: Active,
     pub sequence: u64,
     pub change: ProfileChange,
     pub detail: Option<String>,
@@ -53,7 +56,12 @@ pub(super) struct ProfileReport {
 
 impl Shipped {
     fn unrevised(&self) -> Active {
-        Active { policy: Arc::clone(&self.policy), revision: None, credentials: Values::default() }
+        Active {
+            policy: Arc::clone(&self.policy),
+            revision: None,
+            credentials: Values::default(),
+            image: None,
+        }
     }
 
     /// Verifies the wanted profile against the release. Returns it, and whether its revision is ignored
@@ -65,7 +73,7 @@ impl Shipped {
         let resolved = wanted.resolve(&self.release, cluster)?;
         resolved.check_signatures(&self.release, &wanted.signatures)?;
         let Resolved { policy, revision, superseded, .. } = resolved;
-        Ok((Active { policy: Arc::new(policy), revision, credentials: Values::default() }, superseded))
+        Ok((Active { policy: Arc::new(policy), revision, ..self.unrevised() }, superseded))
     }
 }
 
@@ -148,7 +156,7 @@ impl Profile {
         let verify = |wanted| self.shipped.verify(wanted, &stored.cluster);
         let verified = verify(&stored.confirmed).or_else(|_| verify(&mode));
         self.active = verified.map_or_else(|_| self.shipped.unrevised(), |(active, _)| active);
-        self.active.credentials = stored.credentials.clone();
+        (self.active.credentials, self.active.image) = (stored.credentials.clone(), stored.image);
         self.stored = stored;
     }
 
@@ -164,6 +172,23 @@ impl Profile {
 
     fn set_credentials(&mut self, values: Values) {
         (self.active.credentials, self.stored.credentials) = (values.clone(), values);
+    }
+
+    /// Returns the image that these settings give the service. It is adopted at once if the node has no other to run. A
+    /// node that does not run the service forgets its version, so that it never returns to an outdated one.
+    fn follow_image(&mut self, latest: &Latest, is_off: bool) -> Option<Hash> {
+        let (name, current) = (self.name(), self.active.image);
+        let Some(deployed) = latest.deployed.as_ref().filter(|_| self.shipped.policy.is_deployed()) else {
+            return current;
+        };
+        let wanted = deployed.get(name).and_then(|images| images.last().copied()).filter(|_| !is_off);
+        let is_missing = |image| {
+            matches!(latest.image_state(name, image), Some(ImageState::Missing | ImageState::Failed(_)))
+        };
+        if wanted.is_none() || current.is_none_or(is_missing) {
+            (self.active.image, self.stored.image) = (wanted, wanted);
+        }
+        wanted
     }
 
     /// Returns the values that these settings give to the credentials of `new`.
@@ -203,7 +228,7 @@ impl Profile {
         let (sequence, compared) = (latest.sequence, self.compare(latest, node_id, is_worker));
         let (change, detail) = compared.as_ref().err().cloned().unwrap_or((ProfileChange::Waiting, None));
         let (service, stored) = (self.name().into(), self.stored.clone());
-        let report = ProfileReport { service, stored, sequence, change, detail };
+        let report = ProfileReport { service, stored, active: self.active.clone(), sequence, change, detail };
         (report, compared.ok().map(|kind| Change { sequence, kind }))
     }
 
@@ -240,7 +265,11 @@ impl Profile {
             true => self.set_credentials(Values::default()),
             false => self.take_first_credentials(latest),
         }
+        let before = self.active.image;
+        let image = self.follow_image(latest, is_off);
+        let is_first = self.active.image != before;
         let (mut new, superseded) = self.shipped.verify(&wanted, &latest.cluster).map_err(refused)?;
+        new.image = image;
         if !is_off {
             new.credentials = Self::credentials_for(&new, latest)?;
         }
@@ -260,9 +289,10 @@ impl Profile {
         }
         let cluster = if wanted == Service::default() { String::new() } else { latest.cluster.clone() };
         let (credentials, approval) = (new.credentials.clone(), self.stored.approval.clone());
-        let stored = Stored { cluster, confirmed: wanted, reverted: None, credentials, approval };
-        if !is_new {
-            self.stored = stored;
+        let stored = Stored { cluster, confirmed: wanted, reverted: None, credentials, approval, image };
+        // Without a version there is nothing to try a profile on, and the first version starts with the latest one.
+        if !is_new || self.shipped.policy.is_deployed() && (is_first || image.is_none()) {
+            (self.active, self.stored) = (new, stored);
             return Err((ProfileChange::Done, note));
         }
         match (self.stored.reverted.clone(), self.stopped) {
@@ -272,7 +302,15 @@ impl Profile {
             (_, Some((sequence, node))) if sequence == latest.sequence => {
                 Err((ProfileChange::Stopped, Some(format!("the change failed on {}", node_id(node)))))
             }
-            _ => Ok(Kind::Profile { old: self.active.clone(), new, stored }),
+            _ => match image.map(|image| latest.image_state(self.name(), image)) {
+                None | Some(Some(ImageState::Installed(_))) => {
+                    Ok(Kind::Profile { old: self.active.clone(), new, stored })
+                }
+                Some(Some(ImageState::Failed(why))) => Err(refused(why.clone())),
+                Some(Some(ImageState::Missing) | None) => {
+                    Err((ProfileChange::Waiting, Some("fetching its image".into())))
+                }
+            },
         }
     }
 }

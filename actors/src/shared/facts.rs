@@ -11,6 +11,7 @@ mod direct_stop;
 #[cfg(test)]
 mod for_tests;
 mod identity;
+pub(crate) mod images;
 mod intentions;
 mod layered;
 pub(crate) mod ledger;
@@ -82,6 +83,7 @@ struct Inner {
     refusals: RefusalBook,
     data_folders: tokio::sync::Mutex<()>,
     copies: copies::Shared,
+    images: images::Shared,
     tasks: orama_runtime::Tasks,
 }
 
@@ -195,6 +197,7 @@ impl Default for Facts {
             runs: Mutex::default(),
             data_folders: tokio::sync::Mutex::default(),
             copies: copies::Shared::default(),
+            images: images::Shared::default(),
             refusals: RefusalBook::new(tasks.clone()),
             tasks,
         }))
@@ -361,7 +364,7 @@ impl Facts {
             let run = runs.get(name).filter(|run| run.step.is_none());
             status.uptime_seconds = run.map(|run| orama_runtime::elapsed(run.since).as_secs());
             status.voters = lock(&self.0.voters).get(name).cloned().unwrap_or_default();
-            if let Some(why) = self.hold(name).filter(|_| run.is_none()) {
+            if let Some(why) = self.why_waiting(name).filter(|_| run.is_none()) {
                 status.reason = why;
             }
             status.refusals = self.0.refusals.total(name);

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use actix_service::fn_service;
 use actix_tls::connect::{ConnectError, ConnectInfo, Connection};
+use actix_web::web::Bytes;
 use awc::http::{Method, StatusCode, Uri};
 use orama_keyshare::printable;
 use orama_protocol::routes::Route;
@@ -79,17 +80,22 @@ impl Request {
     }
 
     pub async fn send<T: DeserializeOwned>(self) -> Result<Option<T>, PeerError> {
-        self.exchange(awc::ClientRequest::send).await
+        parse(self.exchange(awc::ClientRequest::send).await?)
     }
 
     pub async fn send_json<T: DeserializeOwned>(self, body: &impl Serialize) -> Result<Option<T>, PeerError> {
+        parse(self.fetch(body).await?)
+    }
+
+    /// Like [`Self::send_json`], for a reply that is not JSON.
+    pub async fn fetch(self, body: &impl Serialize) -> Result<Option<Bytes>, PeerError> {
         self.exchange(|request| request.send_json(body)).await
     }
 
-    async fn exchange<T: DeserializeOwned>(
+    async fn exchange(
         self,
         send: impl FnOnce(awc::ClientRequest) -> awc::SendClientRequest,
-    ) -> Result<Option<T>, PeerError> {
+    ) -> Result<Option<Bytes>, PeerError> {
         let Self { route, address, path } = self;
         let method = Method::from_bytes(route.method.as_bytes()).unwrap_or_default();
         let client = client(route.timeout, None);
@@ -102,7 +108,7 @@ impl Request {
             });
             match reply.status() {
                 StatusCode::NOT_FOUND | StatusCode::NO_CONTENT => Ok(None),
-                StatusCode::OK => serde_json::from_slice(&body?).map(Some).map_err(|_| PeerError::Malformed),
+                StatusCode::OK => body.map(Some),
                 status => {
                     Err(PeerError::Refused(status.as_u16(), printable(&String::from_utf8_lossy(&body?))))
                 }
@@ -111,6 +117,10 @@ impl Request {
         let late = |_| PeerError::Unreachable(format!("timed out after {} s", route.timeout.as_secs()));
         tokio::time::timeout(route.timeout, exchange).await.map_err(late)?
     }
+}
+
+fn parse<T: DeserializeOwned>(body: Option<Bytes>) -> Result<Option<T>, PeerError> {
+    body.map(|body| serde_json::from_slice(&body).map_err(|_| PeerError::Malformed)).transpose()
 }
 
 /// Chooses which peers to ask. It starts at a random position, so that nodes do not all ask the same peer.

@@ -28,6 +28,9 @@ const WAITING_LIMITS: u32 = 5;
 /// limit. One node is not enough, as it could be lying.
 const WITNESSES: usize = 2;
 const PROVEN_SHARE: u32 = 6;
+/// A new version under the same profile is watched for this share of the trial limit. Its rights stay the same, so there
+/// is no refused call to wait for.
+const VERSION_SHARE: u32 = 12;
 
 /// The size of the largest ping that each mesh member answered, or 0 if it answered none.
 type Echoes = BTreeMap<Ipv4Addr, u32>;
@@ -129,7 +132,7 @@ impl Machine {
                 vec![Action::Begin, Action::Ping(pause)]
             }
             (Decision::Begin, Kind::Profile { old, new, .. }) => {
-                let (before, soak) = (&survey.services[&new.policy.name], self.soak(survey, new));
+                let (before, soak) = (&survey.services[&new.policy.name], self.soak(survey, [old, new]));
                 let deadline = now + old.policy.stop.grace + self.time_to_start(new) + soak;
                 let (pid, restarts) = (before.pid, before.restarts);
                 self.state = State::Soaking { pid, restarts, soak, deadline, healthy_since: None };
@@ -139,7 +142,10 @@ impl Machine {
     }
 
     /// Returns how long the service must stay healthy on this node.
-    fn soak(&self, survey: &Survey, new: &Active) -> Duration {
+    fn soak(&self, survey: &Survey, [old, new]: [&Active; 2]) -> Duration {
+        if new.image != old.image && new.has_profile_of(old) {
+            return self.limit / VERSION_SHARE;
+        }
         let has_passed = |PeerState { profile, healthy }: &&PeerState| {
             let is_same = profile.revision == new.revision && profile.mode == new.mode();
             *healthy
@@ -213,7 +219,10 @@ impl Machine {
         let is_new =
             if is_job { status.healthy && status.pid.is_none() || healthy_since.is_some() } else { is_new };
         *healthy_since = (is_new && status.healthy).then(|| healthy_since.unwrap_or(now));
-        let why = match (crash, blocked.filter(|_| is_new), *healthy_since) {
+        // The programs of an image try calls and do without them, as they must under Docker.
+        let is_deployed = matches!(&self.change.kind, Kind::Profile { new, .. } if new.policy.is_deployed()
+            && new.policy.seccomp.default_action != orama_policy::Action::Kill);
+        let why = match (crash, blocked.filter(|_| is_new && !is_deployed), *healthy_since) {
             (Some(crash), _, _) => crash.cause,
             (None, Some(call), _) => one_line(&format!("refused system call {call}")),
             (None, None, Some(since)) if now - since >= *soak => {

@@ -160,9 +160,13 @@ impl ReleaseTrial {
 }
 
 /// Returns the services that count for the trial. Only a command stops a service, so a stopped one says
-/// nothing about the release. A declared service that the release refuses counts on every node, wherever it is placed.
+/// nothing about the release. Nor does one whose image is missing. A declared service that the release refuses counts on
+/// every node, wherever it is placed.
 fn judged_services(facts: &Facts) -> BTreeMap<String, Serving> {
-    let services = facts.services().into_iter().filter(|(_, service)| service.state != ServiceState::Stopped);
+    let services = facts
+        .services()
+        .into_iter()
+        .filter(|(name, service)| service.state != ServiceState::Stopped && !facts.lacks_image(name));
     let displaced = facts.displaced().into_iter().map(|name| (name, Serving::Down));
     services.map(|(name, service)| (name, Serving::of(&service))).chain(displaced).collect()
 }

@@ -45,6 +45,7 @@ pub fn serve_node(
             .route(PROFILE.path, web::get().to(profile))
             .configure(crate::secrets::routes)
             .configure(crate::homes::routes)
+            .configure(crate::images::routes)
             .route(READINESS.path, web::get().to(services))
             .route(SERVING.path, web::get().to(serving))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));

@@ -4,7 +4,7 @@
 pub mod declarations;
 mod history;
 pub mod homes;
-mod progress;
+pub mod progress;
 pub mod services;
 mod warnings;
 
@@ -101,7 +101,7 @@ pub struct ChangeArgs {
     pub dry_run: bool,
     /// Return when the nodes have the settings, without waiting until they have changed their networks and services.
     #[arg(long)]
-    no_wait: bool,
+    pub no_wait: bool,
     #[command(flatten)]
     pub consent: Consent,
     #[command(flatten)]
@@ -371,46 +371,59 @@ impl Proposal {
             self.show(output);
             return Ok(());
         }
-        let Self { gateway, state, changes, review, draft } = self;
+        let Self { gateway, state, changes, review, .. } = &self;
         let follow_services = |delivery: &Delivery| {
-            if args.no_wait { Ok(()) } else { review.follow(&gateway, delivery, output) }
+            if args.no_wait { Ok(()) } else { review.follow(gateway, delivery, output) }
         };
         let deliver = |statement: &OwnerStatement| {
-            let delivery = statement::send(&gateway, statement)?;
-            let networks = if args.no_wait { Ok(()) } else { progress::follow(&gateway, &delivery, output) };
+            let delivery = statement::send(gateway, statement)?;
+            let networks = if args.no_wait { Ok(()) } else { progress::follow(gateway, &delivery, output) };
             let ended = networks.and_then(|()| follow_services(&delivery));
-            progress::report(&changes, Some(delivery), "applied", ended, output)
+            progress::report(changes, Some(delivery), "applied", ended, output)
         };
         if changes.is_empty()
             && !review.retries
-            && !has_diverged(&state)
-            && progress::failures(&state, sequence(&state)).is_empty()
+            && !has_diverged(state)
+            && progress::failures(state, sequence(state)).is_empty()
         {
             // After an interruption: the same revision again reaches the remaining nodes.
-            if let Some(latest) = state.latest(Document::KIND).filter(|_| progress::is_under_way(&state)) {
+            if let Some(latest) = state.latest(Document::KIND).filter(|_| progress::is_under_way(state)) {
                 return deliver(latest);
             }
             let delivery = state.latest(Document::KIND).map(|latest| state.delivery(latest));
             let ended = delivery.as_ref().map_or(Ok(()), follow_services);
-            return progress::report(&changes, delivery, "nothing changes", ended, output);
+            return progress::report(changes, delivery, "nothing changes", ended, output);
         }
-        lines(&changes).iter().chain(&review.lines).for_each(|change| output.progress(change));
-        if let Some(why) = &review.unsigned {
+        lines(changes).iter().for_each(|change| output.progress(change));
+        self.confirm(args.consent, output)?;
+        deliver(&self.sign(&args.wallet, wallet, output)?)
+    }
+
+    /// Shows what changes for the services, and asks the operator.
+    pub fn confirm(&self, consent: Consent, output: &Output) -> Result<(), Failure> {
+        self.review.lines.iter().for_each(|change| output.progress(change));
+        if let Some(why) = &self.review.unsigned {
             return Err(Failure::new(Exit::Unauthorized, why)
                 .next("make this change with a command that collects them: see `orama service --help`"));
         }
-        args.consent.ask("the settings of every node are replaced")?;
-        let statement = match statement::position(&state, Document::KIND)?.1 {
-            Some(owner) => statement::signed(
-                draft,
-                Wallet::find_once(&args.wallet, wallet)?,
-                &owner,
-                Verifiers::Cluster(&gateway),
-                output,
-            )?,
-            None => draft,
-        };
-        deliver(&statement)
+        consent.ask("the settings of every node are replaced")
+    }
+
+    pub fn sign(
+        &self,
+        args: &WalletArgs,
+        wallet: &OnceCell<Wallet>,
+        output: &Output,
+    ) -> Result<OwnerStatement, Failure> {
+        let draft = self.draft.clone();
+        let Some(owner) = statement::position(&self.state, Document::KIND)?.1 else { return Ok(draft) };
+        statement::signed(
+            draft,
+            Wallet::find_once(args, wallet)?,
+            &owner,
+            Verifiers::Cluster(&self.gateway),
+            output,
+        )
     }
 }
 

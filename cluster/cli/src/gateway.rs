@@ -174,6 +174,25 @@ impl Gateway {
         self.client.get(path, Some(token))
     }
 
+    /// Sends bytes with a request that can be repeated.
+    pub fn put_bytes(&self, limit: Duration, path: &str, bytes: &[u8]) -> Result<Vec<u8>, CallError> {
+        self.check_unambiguous()?;
+        let client = &self.client;
+        let send = |more: Headers<'_>| {
+            let request = client
+                .agent
+                .put(format!("{}{path}", client.base))
+                .config()
+                .timeout_global(Some(limit))
+                .build();
+            with_headers(request, self.key.as_ref(), more)
+                .content_type("application/octet-stream")
+                .send(bytes)
+        };
+        let path = path.split('?').next().unwrap_or(path);
+        client.call(path, true, send, |response| client.body(path, response))
+    }
+
     pub fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, CallError> {
         self.check_unambiguous()?;
         self.client.send(Agent::post::<String>, path, body, self.key.as_ref())

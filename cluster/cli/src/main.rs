@@ -36,6 +36,7 @@ mod status;
 mod archive;
 mod backup_client;
 mod cluster_name;
+mod container;
 mod recover;
 mod replicas;
 mod rotate;
@@ -122,6 +123,11 @@ enum Command {
     /// Places services on nodes, and rolls out their profiles without a release.
     #[command(subcommand)]
     Service(service::ServiceCommand),
+    /// Runs a container image as a service, or rolls out its next version. No node reboots.
+    ///
+    /// The first run writes NAME.toml, the service's profile. Later runs use that file, and send only the files that have
+    /// changed. A version that fails on one node is withdrawn.
+    Deploy(service::DeployArgs),
     /// Backs up and restores the registry and the data of services.
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -291,6 +297,7 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Bundle(args) => bundle::run(&args, &connection.with_key()?.for_diagnosis(), output)?,
         Command::Config(command) => config::run(command, connection, output)?,
         Command::Service(command) => service::run(command, connection, output)?,
+        Command::Deploy(args) => service::deploy(args, connection, output)?,
         Command::Backup(command) => backup::run(command, connection, output)?,
         Command::Cluster(command) => cluster::run(command, connection, output)?,
         Command::Unpack(args) => archive::unpack(&args, output)?,

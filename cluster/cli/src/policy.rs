@@ -26,7 +26,7 @@ mod score;
 
 #[derive(Subcommand)]
 pub enum PolicyCommand {
-    /// Converts a systemd unit into a first profile.
+    /// Converts a systemd unit or a container image into a first profile.
     Draft(draft::DraftArgs),
     /// Validates and lints profiles, and suggests a fix for each finding.
     Check(check::CheckArgs),

@@ -5,21 +5,25 @@ mod approvals;
 mod aside;
 mod credential;
 mod declare;
+mod deploy;
 mod home;
 mod inspect;
 mod ports;
+mod upload;
+mod versions;
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
 use orama_config::settings::services::{Service, portable};
-use orama_config::settings::{Scope, Settings, SettingsError};
+use orama_config::settings::{Document, Scope, Settings, SettingsError};
 use orama_policy::{Mode, Policy, Sets};
 use orama_protocol::profiles::{ProfileInUse, ReleaseProfile};
 use orama_protocol::statement::ClusterStatements;
 
 use self::approvals::ApprovalArgs;
+pub use self::deploy::{DeployArgs, deploy};
 use crate::config::services::{groups, holders, release_profile};
 use crate::config::{self, ChangeArgs, Part, Proposal};
 use crate::connection::Connection;
@@ -27,6 +31,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::text::printable;
+use crate::wallet::Wallet;
 use crate::{fleet, statement, suggest};
 
 const EXIT_CODES: &str = "\
@@ -69,9 +74,19 @@ pub enum ServiceCommand {
         #[command(flatten)]
         rollout: Rollout,
     },
-    /// Removes a service that `add` has added, with its settings and credentials. It refuses while a node has its data.
+    /// Removes a service that was added or deployed, with its settings and credentials. It never deletes data.
+    ///
+    /// A deployed service with data first loses only its versions. Otherwise the command refuses while a node has the data.
     #[command(after_help = EXIT_CODES)]
     Remove(declare::RemoveArgs),
+    /// Lists the last versions of a deployed service.
+    History {
+        /// The name of the service.
+        service: String,
+    },
+    /// Deploys an earlier version of a service again. Its data and its profile stay as they are.
+    #[command(after_help = EXIT_CODES)]
+    Rollback(versions::RollbackArgs),
     /// Rolls out a revised profile, one node at a time. Only that service restarts, and a node reverts if it fails.
     #[command(after_help = EXIT_CODES)]
     Apply {
@@ -185,9 +200,12 @@ pub fn run(command: ServiceCommand, connection: &Connection, output: &Output) ->
             declare::add(changing(&rollout)?, &profile, &rollout, output)
         }
         ServiceCommand::Remove(args) => declare::remove(&args, connection.with_key()?, output),
+        ServiceCommand::History { service } => versions::list(&connection.with_key()?, &service, output),
+        ServiceCommand::Rollback(args) => versions::roll_back(&args, connection.with_key()?, output),
         ServiceCommand::Apply { file, mode, rollout } => {
-            let profile = ProfileFile::read(&file)?;
-            changing(&rollout)?.apply(&profile, mode.map(Mode::from), &rollout, output)
+            let (profile, cluster) = (ProfileFile::read(&file)?, changing(&rollout)?);
+            let edit = cluster.revision(&profile, mode.map(Mode::from))?;
+            cluster.change(&profile.name, &rollout, edit, output)
         }
         ServiceCommand::Mode { service, mode, rollout } => {
             let cluster = changing(&rollout)?;
@@ -315,13 +333,12 @@ impl Cluster {
         Ok(found)
     }
 
-    fn apply(
-        self,
+    /// Returns the edit of the service's table that gives it the file's profile.
+    fn revision(
+        &self,
         file: &ProfileFile<'_>,
         mode: Option<Mode>,
-        rollout: &Rollout,
-        output: &Output,
-    ) -> Result<(), Failure> {
+    ) -> Result<impl FnOnce(Service) -> Service + use<>, Failure> {
         let (name, holders) = (&file.name, self.holders(&file.name)?);
         let (first, in_use) = holders[0];
         if let Some((other, _)) = holders.iter().find(|(_, other)| other.base != in_use.base) {
@@ -339,10 +356,9 @@ impl Cluster {
         let mode = mode.or((!is_whole).then_some(own_mode));
         let is_shipped = is_whole && plain(&release.text).as_ref() == Ok(&text);
         let (base, profile) = (!is_shipped).then(|| (release.sha256(), text)).unzip();
-        self.change(name, rollout, |old| Service { mode, base, profile, ..old }, output)
+        Ok(move |old| Service { mode, base, profile, ..old })
     }
 
-    /// Replaces the service's table in the selected part of the settings, with the signatures that it then needs.
     fn change(
         self,
         name: &str,
@@ -350,23 +366,37 @@ impl Cluster {
         edit: impl FnOnce(Service) -> Service,
         output: &Output,
     ) -> Result<(), Failure> {
+        let wallet = OnceCell::new();
+        let after = self.changed(name, rollout, edit, &wallet, output)?;
+        Proposal::new(self.gateway, self.state, after, output)?.apply(&rollout.change, &wallet, output)
+    }
+
+    /// Replaces the service's table in the selected part of the settings, with the signatures that it then needs.
+    fn changed(
+        &self,
+        name: &str,
+        rollout: &Rollout,
+        edit: impl FnOnce(Service) -> Service,
+        wallet: &OnceCell<Wallet>,
+        output: &Output,
+    ) -> Result<Document, Failure> {
         let Self { gateway, state, scope, .. } = self;
-        let current = config::signed(&state)?;
-        let with = |service: &Service| current.with_service(&scope, name, service).map_err(invalid);
-        let mut service = edit(current.service(&scope, name));
+        let current = config::signed(state)?;
+        let with = |service: &Service| current.with_service(scope, name, service).map_err(invalid);
+        let mut service = edit(current.service(scope, name));
         let earlier = std::mem::take(&mut service.signatures);
         let unsigned = with(&service)?;
-        let members = config::members(&unsigned, &gateway)?;
+        let members = config::members(&unsigned, gateway)?;
         let (old, new) = (current.lenient().0, unsigned.with_members(members).lenient().0);
-        if scope == Scope::Cluster {
+        if *scope == Scope::Cluster {
             warn_of_overrides(&new, name, output);
         }
-        let (groups, wallet) = (groups(&gateway, &state, name, [&old, &new])?, OnceCell::new());
+        let groups = groups(gateway, state, name, [&old, &new])?;
         for group in &groups {
             group.check_credentials(&current, &state.cluster)?;
         }
-        service.signatures = approvals::collect(&state.cluster, groups, earlier, rollout, &wallet, output)?;
-        Proposal::new(gateway, state, with(&service)?, output)?.apply(&rollout.change, &wallet, output)
+        service.signatures = approvals::collect(&state.cluster, groups, earlier, rollout, wallet, output)?;
+        with(&service)
     }
 }
 

@@ -19,6 +19,7 @@ mod enroll;
 mod error;
 mod events;
 mod fleet;
+mod image;
 mod invite;
 mod keys;
 mod label;

@@ -5,6 +5,7 @@
 pub mod backup;
 pub mod credentials;
 pub mod declarations;
+pub mod deployments;
 mod document;
 pub mod homes;
 mod loki;

@@ -9,6 +9,7 @@ use crate::backup::AGENT_FILES_PATH;
 use crate::diagnosis::AGENT_DIAGNOSIS_PATH;
 use crate::finalize::AGENT_FINALIZE_PATH;
 use crate::genesis::{GENESIS_KEY_PATH, UNLOCK_CHALLENGE_PATH, UNLOCK_PATH};
+use crate::images::AGENT_IMAGE_PATH;
 use crate::keys::{
     AGENT_KEY_CHECK_PATH, AGENT_RECOVERY_COPY_PATH, AGENT_RENEWAL_PATH, AGENT_SHARE_CHECK_PATH,
 };
@@ -167,6 +168,10 @@ pub const CREDENTIALS: Route = peer("POST", "/credentials")
     .proof("as for a grant; the caller gets the credentials of its services, sealed to its volume")
     .changes("notes a proof that the caller has the current secrets")
     .limits(10, 72);
+/// The reply is one pack of files.
+pub const IMAGE_FILES: Route = peer("POST", "/images/{service}")
+    .proof("the caller's mesh address, which must be in the control plane or run the service")
+    .limits(30, crate::images::PACK_LIMIT_BYTES >> 10);
 /// 250 peers take 30 kB.
 pub const HEARD: Route = guardian("GET", HEARD_PATH, Caller::Mesh).limits(5, 64);
 
@@ -189,6 +194,7 @@ pub const ALL: &[Route] = {
         GRANT,
         WAKE,
         CREDENTIALS,
+        IMAGE_FILES,
         agent("GET", "/v1/agent/status", Token),
         agent("GET", "/v1/agent/health", Token),
         agent("GET", "/v1/agent/logs", Token),
@@ -231,6 +237,8 @@ pub const ALL: &[Route] = {
             .changes("returns the key to the wallet, if too few guardians stay"),
         agent("POST", AGENT_FILES_PATH, Gateway).changes("reads or replaces a service's data folder"),
         agent("POST", AGENT_MOVE_PATH, Gateway).changes("reads a service's data folder, or stages another"),
+        agent("PUT", AGENT_IMAGE_PATH, Gateway)
+            .changes("stores an image, which runs only once the settings name it"),
         agent("POST", WITNESS_PATH, Gateway).changes("extends the audit log's recorded head"),
         agent("POST", AGENT_KEY_CHECK_PATH, Gateway).changes("starts a check"),
         agent("POST", AGENT_SHARE_CHECK_PATH, Gateway).changes("starts a check, and a reshare after a loss"),

@@ -17,7 +17,7 @@ use crate::examples::kit;
 
 const PAGE: &str = include_str!("../../../docs/operate/add-service.md");
 /// The image has another service with one copy, whose home is the first node.
-const SHIPPED: [&str; 1] = ["nginx"];
+pub const SHIPPED: [&str; 1] = ["nginx"];
 const SHOP: &str = "shop";
 const FIRST: &str = "node-10.0.0.1";
 const SECOND: &str = "node-10.0.0.2";
@@ -117,7 +117,7 @@ fn a_service_that_no_release_has_keeps_its_data_through_every_operation() {
     remove(&mut new);
 }
 
-fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
+pub fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
     let mut owned = OwnedCluster::prepare(artifacts, run, Image::Published, machines).or_fail();
     kit::unpack(owned.fleet.folder(), &SHIPPED);
     let nginx = owned.fleet.folder().join("nginx/nginx.toml");
@@ -127,7 +127,7 @@ fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
     owned
 }
 
-fn change(owned: &OwnedCluster, command: &[&str]) -> Value {
+pub fn change(owned: &OwnedCluster, command: &[&str]) -> Value {
     owned.with_wallet(&[&["service"], command, &["--yes"]].concat()).or_fail()
 }
 

@@ -7,6 +7,7 @@ mod chaos;
 mod clock;
 mod cluster_check;
 mod connect;
+mod deploy;
 mod disk_full;
 mod disks;
 mod early_guardian;

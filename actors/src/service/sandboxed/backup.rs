@@ -25,7 +25,13 @@ impl SandboxLauncher {
         let fitted = lock(&self.limits).fitted(&policy, &written);
         let variables = self.facts.variables().ok_or_else(|| Error::other("the node is not enrolled yet"))?;
         hand_over_pipes([log, log], &policy).map_err(Error::other)?;
-        let preparation = Preparation::new(&fitted, &variables);
+        let image = self.facts.image_of(service).map_err(Error::other)?;
+        let common =
+            policy.has_secret_env().then(|| self.common(&policy)).transpose().map_err(Error::other)?;
+        let mut preparation = common.iter().fold(Preparation::new(&fitted, &variables), Preparation::common);
+        if let Some(image) = &image {
+            preparation = preparation.image(&image.root, &image.entrypoint);
+        }
         run(if self.has_own_kernel { preparation } else { preparation.without_limits() }, &policy)
     }
 }

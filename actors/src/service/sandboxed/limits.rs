@@ -100,6 +100,7 @@ impl Limits {
     pub fn tend(&mut self) {
         self.divide();
         let still_reserved = self.still_reserved_bytes();
+        self.facts.publish_reserved_bytes(crate::service::PUBLISHER, still_reserved);
         let mut problems = Vec::new();
         for policy in &self.policies {
             let name = &policy.name;
@@ -183,7 +184,9 @@ impl Limits {
         let reserved = self.policies.iter().filter(|policy| policy.scaling.disk_reserved);
         let services = reserved
             .filter_map(|policy| Some(unused(self.share(policy)?.limit_bytes, &self.account(policy)?)));
-        unused(division::agent_bytes(root.size_bytes()), &root) + services.sum::<u64>()
+        // Images belong to root too, but take nothing of the agent's share.
+        let own = division::agent_bytes(root.size_bytes());
+        unused(own + self.facts.image_bytes(), &root).min(own) + services.sum::<u64>()
     }
 
     fn current(

@@ -14,8 +14,8 @@ use super::standing::Standing;
 use crate::supervise::lock;
 
 /// The alarms `KIND-SERVICE` that can outlast their service's process. Nobody would clear them once it is gone.
-const ALARM_KINDS: [&str; 8] =
-    ["aside", "copies", "home", "killed", "left", "profile", "quota", "restore-room"];
+const ALARM_KINDS: [&str; 9] =
+    ["aside", "copies", "home", "image", "killed", "left", "profile", "quota", "restore-room"];
 
 impl Facts {
     /// Returns the current profile of each service that may have a process, the release's first and in their start order.

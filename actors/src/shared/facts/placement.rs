@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Placement {
     /// The sequence number of the settings that it is derived from.
     pub revision: u64,
+    /// The images of each deployed service, oldest first, or `None` if the settings are missing or unreadable.
+    pub images: Option<BTreeMap<String, Vec<orama_release::Hash>>>,
     /// For each service: whether it runs on control-plane nodes by default, and the nodes that are exceptions
     /// to that default.
     pub control_plane: BTreeMap<String, (bool, BTreeSet<String>)>,

@@ -13,9 +13,11 @@ use orama_policy::{Policy, State};
 use orama_protocol::profiles::{ProfileChange, ProfileInUse, ReleaseProfile};
 use orama_protocol::roles::NodeRole;
 use orama_protocol::trials::{PeerState, Trial, Turn};
+use orama_release::Hash;
 use tokio::sync::watch;
 
 use super::copies::Copies;
+use super::images::Images;
 use super::layered::Layered;
 use super::placement::{Assignment, Holder, Placement, ServingNodes};
 use super::publisher::{self, Publisher};
@@ -31,6 +33,7 @@ pub struct Profiles {
     pub(super) placement: Placement,
     /// It is `None` if nothing looks after the copies, and then no service is held.
     pub(super) copies: Option<Copies>,
+    pub(super) images: Images,
     /// The sources of `placement.workers`.
     workers: Layered<BTreeSet<String>>,
     turns: BTreeMap<Trial, Turn>,
@@ -72,6 +75,8 @@ pub(crate) struct Active {
     /// The owner's revision of the profile, or `None` for the profile as the release ships it.
     pub revision: Option<String>,
     pub credentials: Values,
+    /// The version of a deployed service.
+    pub image: Option<Hash>,
 }
 
 impl Active {
@@ -80,6 +85,10 @@ impl Active {
     }
 
     pub fn is(&self, other: &Self) -> bool {
+        self.image == other.image && self.has_profile_of(other)
+    }
+
+    pub fn has_profile_of(&self, other: &Self) -> bool {
         self.revision == other.revision
             && self.mode() == other.mode()
             && self.credentials == other.credentials

@@ -171,7 +171,7 @@ fn a_declared_service_counts_as_down_if_it_ran_before_this_release_refused_it() 
             format!("version = 1\nname = '{name}'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'");
         let policy = Arc::new(orama_policy::Policy::parse(name, &text, &orama_policy::Sets::none()).unwrap());
         let release = orama_protocol::profiles::ReleaseProfile { service: name.into(), ..Default::default() };
-        let active = Active { policy, revision: None, credentials: Default::default() };
+        let active = Active { policy, revision: None, credentials: Default::default(), image: None };
         Listed { release: Arc::new(release), active, standing }
     };
     let (facts, list) = (Facts::default(), [("ran", Standing::Displaced), ("unsigned", Standing::Refused)]);

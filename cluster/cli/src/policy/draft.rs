@@ -10,7 +10,8 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
-use crate::failure::Failure;
+use crate::container;
+use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 mod command;
@@ -26,15 +27,19 @@ Examples:
   orama policy draft package/lib/systemd/system/redis-server.service --uid 3002 > redis.toml
   systemctl cat redis-server > redis.service
   orama policy draft redis.service --uid 3002 --root=/ > redis.toml
+  orama policy draft --image shop.tar --name shop > shop.toml
 
 Exit codes: 0 success, 2 the unit cannot be read or does not start a long-running service.")]
 pub struct DraftArgs {
     /// Unit file, or the output of `systemctl cat`.
-    #[arg(value_name = "UNIT")]
-    unit: PathBuf,
+    #[arg(value_name = "UNIT", required_unless_present = "image", requires = "uid")]
+    unit: Option<PathBuf>,
+    /// Write the profile that `orama deploy` would write for this container image instead.
+    #[arg(long, value_name = "IMAGE", requires = "name", conflicts_with_all = ["unit", "uid", "root", "instance"])]
+    image: Option<PathBuf>,
     /// User ID of the service on a node; must be unique among the profiles.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=65_533))]
-    uid: u32,
+    uid: Option<u32>,
     /// Service name [default: the unit's file name].
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
@@ -48,12 +53,22 @@ pub struct DraftArgs {
 }
 
 pub fn execute(args: &DraftArgs, output: &Output) -> Result<ExitCode, Failure> {
-    let source = source::Source::read(&args.unit, args.root.as_deref(), args.instance.as_deref())?;
-    let name = args.name.clone().unwrap_or_else(|| name_of(&args.unit));
-    let draft = unit::translate(source, &name, args.uid)?;
+    let (Some(unit), Some(uid)) = (&args.unit, args.uid) else { return of_image(args, output) };
+    let source = source::Source::read(unit, args.root.as_deref(), args.instance.as_deref())?;
+    let name = args.name.clone().unwrap_or_else(|| name_of(unit));
+    let draft = unit::translate(source, &name, uid)?;
     let profile = draft.text();
     output.answer(&json!({ "profile": profile, "todo": draft.todo }), &profile);
     draft.todo.iter().for_each(|todo| output.warning(todo));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn of_image(args: &DraftArgs, output: &Output) -> Result<ExitCode, Failure> {
+    let name = container::service_name(args.name.as_deref().unwrap_or_default())
+        .map_err(|why| Failure::new(Exit::Usage, "cannot use this --name").next(why))?;
+    let image = container::read(&args.image.clone().unwrap_or_default(), output)?;
+    let profile = container::draft(&name, image.hints(), output);
+    output.answer(&json!({ "profile": profile, "todo": [] }), profile.trim_end());
     Ok(ExitCode::SUCCESS)
 }
 

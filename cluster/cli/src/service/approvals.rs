@@ -37,6 +37,13 @@ pub struct ApprovalArgs {
     approvals: Option<PathBuf>,
 }
 
+impl ApprovalArgs {
+    /// Signs with the owner's wallet, unless the signatures come from a file.
+    pub fn approve_by_default(&mut self) {
+        self.approve |= self.approvals.is_none();
+    }
+}
+
 #[derive(Args)]
 pub struct SignArgs {
     /// The file that --approvals wrote. The signature is added to it.

@@ -19,6 +19,7 @@ use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::selection::address_of;
 use crate::text::printable;
+use crate::wallet::Wallet;
 use crate::{statement, suggest};
 
 #[derive(Args)]
@@ -35,20 +36,32 @@ pub fn add(
     rollout: &Rollout,
     output: &Output,
 ) -> Result<(), Failure> {
-    let (Cluster { gateway, state, scope, .. }, name, text) = (cluster, &file.name, file.portable()?);
-    let current = config::signed(&state)?;
+    let wallet = OnceCell::new();
+    let after = declared(&cluster, file, rollout, &wallet, output)?;
+    Proposal::new(cluster.gateway, cluster.state, after, output)?.apply(&rollout.change, &wallet, output)
+}
+
+/// Returns the settings with the service's declaration, its signatures, its placement and its first home.
+pub(super) fn declared(
+    Cluster { gateway, state, scope, .. }: &Cluster,
+    file: &ProfileFile<'_>,
+    rollout: &Rollout,
+    wallet: &OnceCell<Wallet>,
+    output: &Output,
+) -> Result<Document, Failure> {
+    let (name, text, current) = (&file.name, file.portable()?, config::signed(state)?);
     // The same profile again resumes the command, or adds the signatures of other release signers.
     let earlier = declarations::of(&current)?.remove(name);
     match &earlier {
         Some(earlier) if earlier.profile == text => {}
         Some(_) => return Err(is_taken(file)),
-        None => check_name(file, &state)?,
+        None => check_name(file, state)?,
     }
     let mut declaration = Declaration::new(text, Vec::new());
-    let declared = declaration.within(name, &declarations::release(&gateway, &state, &current)?);
+    let declared = declaration.within(name, &declarations::release(gateway, state, &current)?);
     file.parse(&declared)?;
-    let others = homes::policies(&gateway, &state, output);
-    let policy = declarations::check(&declared, &others, &state).map_err(|why| refused(&why))?.policy;
+    let others = homes::policies(gateway, state, output);
+    let policy = declarations::check(&declared, &others, state).map_err(|why| refused(&why))?.policy;
     let values = current.credentials().remove(name).flatten().unwrap_or_default();
     policy.check_credentials(|name| values.get(name)).map_err(|why| {
         let set = suggest::command(&["service", "credential", name, "NAME", "--file", "FILE"]);
@@ -57,19 +70,25 @@ pub fn add(
     })?;
 
     let is_new = earlier.is_none();
-    let (earlier, wallet) = (earlier.map(|it| it.signatures).unwrap_or_default(), OnceCell::new());
+    let earlier = earlier.map(|it| it.signatures).unwrap_or_default();
     declaration.signatures =
-        approvals::collect_for_declaration(&state.cluster, declared, earlier, rollout, &wallet, output)?;
+        approvals::collect_for_declaration(&state.cluster, declared, earlier, rollout, wallet, output)?;
     let mut after = current.with_declaration(name, Some(declaration)).map_err(invalid)?;
-    if scope != Scope::Cluster {
-        after = homes::set_run(homes::set_run(after, &Scope::Cluster, name, false)?, &scope, name, true)?;
-    }
+    after = placed_in(after, scope, name)?;
     if is_new && policy.state() == State::OneCopy && !after.homes().contains_key(name) {
-        let home = first_home(&policy, &after, &gateway, &state)?;
+        let home = first_home(&policy, &after, gateway, state)?;
         output.progress(&format!("{name} gets its home on {}", home.node));
         after = after.with_home(name, &home);
     }
-    Proposal::new(gateway, state, after, output)?.apply(&rollout.change, &wallet, output)
+    Ok(after)
+}
+
+/// Runs the service only on the nodes of a label, or on one node.
+pub(super) fn placed_in(settings: Document, scope: &Scope, name: &str) -> Result<Document, Failure> {
+    match scope {
+        Scope::Cluster => Ok(settings),
+        _ => homes::set_run(homes::set_run(settings, &Scope::Cluster, name, false)?, scope, name, true),
+    }
 }
 
 fn is_taken(file: &ProfileFile<'_>) -> Failure {
@@ -136,8 +155,18 @@ pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<()
         }
         current.with_declaration(name, None)
     } else {
-        check_removal(name, &gateway, (&state, &current), output)?;
-        current.without_service(name)
+        let policies = homes::policies(&gateway, &state, output);
+        check_unused(name, &policies)?;
+        let has_data = policies.iter().any(|policy| policy.name == *name && policy.has_unshared_data());
+        if has_data && !super::versions::of(&current, name)?.is_empty() {
+            output.progress(&format!(
+                "{name} stops and loses its versions; its data stays until you delete it and remove the service again"
+            ));
+            homes::placed_on(current, name, &[], &state)?.with_versions(name, &[])
+        } else {
+            check_removal(name, &gateway, (&state, &current), &policies)?;
+            current.without_service(name)
+        }
     };
     Proposal::new(gateway, state, after.map_err(invalid)?, output)?.apply(
         &args.change,
@@ -146,22 +175,26 @@ pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<()
     )
 }
 
-/// Refuses while another service needs this one, or a node may have its data. Without the declaration no node would
-/// report, back up or guard that data.
+fn cannot_remove(name: &str, exit: Exit, why: &str) -> Failure {
+    Failure::new(exit, printable(&format!("cannot remove {name}: {why}"), 300))
+}
+
+fn check_unused(name: &str, policies: &[Policy]) -> Result<(), Failure> {
+    let user = policies.iter().find(|other| other.after.iter().any(|needed| needed == name));
+    user.map_or(Ok(()), |user| {
+        Err(cannot_remove(name, Exit::Failed, &format!("{} comes after it", user.name))
+            .next("remove that service first"))
+    })
+}
+
+/// Refuses while a node may have the service's data. Without the declaration no node would report, back up or guard it.
 fn check_removal(
     name: &str,
     gateway: &Gateway,
     (state, current): (&ClusterStatements, &Document),
-    output: &Output,
+    policies: &[Policy],
 ) -> Result<(), Failure> {
-    let failed =
-        |exit, why: String| Failure::new(exit, printable(&format!("cannot remove {name}: {why}"), 300));
-    let policies = homes::policies(gateway, state, output);
-    if let Some(user) = policies.iter().find(|other| other.after.iter().any(|needed| needed == name)) {
-        return Err(
-            failed(Exit::Failed, format!("{} comes after it", user.name)).next("remove that service first")
-        );
-    }
+    let failed = |exit, why: String| cannot_remove(name, exit, &why);
     let mut own = policies.iter().filter(|policy| policy.name == name).peekable();
     if own.peek().is_some() && own.all(|policy| !policy.has_unshared_data()) {
         return Ok(());

@@ -12,10 +12,12 @@ use orama_config::settings::homes::Home;
 use orama_config::settings::services::Service;
 use orama_config::settings::{Document, Scope};
 use orama_policy::{Policy, State};
+use orama_protocol::profiles::ProfileChange;
 use orama_protocol::service_data::{MOVE_PATH, MoveRequest, OwnData};
 use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement};
 use serde_json::json;
 
+use super::{upload, versions};
 use crate::backup_client::follow;
 use crate::config::{self, homes};
 use crate::consent::Consent;
@@ -103,10 +105,15 @@ pub fn move_to(args: &MoveArgs, gateway: &Gateway, output: &Output) -> Result<()
         change.stay(args.consent)?;
     } else {
         change.check_releases(&source)?;
+        change.check_version(&source)?;
         args.consent.ask(&format!(
             "{name} stops briefly, and then runs only on {target}, with its data from {source}"
         ))?;
         let request = MoveRequest::new(name.into(), source, target.clone());
+        // A worker may fetch the image only once the stop has assigned it the service.
+        if !homes::is_worker(&change.state, &target) {
+            change.await_image()?;
+        }
         // An earlier run may have stopped the service already.
         if change.current_record(&request.from)?.moving_to.as_ref() != Some(&target) {
             change.copy_while_running(&request)?;
@@ -206,6 +213,31 @@ impl<'a> Change<'a> {
             format!("cancel the interrupted move with `{command}`, ")
         });
         Err(Failure::new(Exit::Failed, what).next(format!("{cancel}finish the update, then try again")))
+    }
+
+    /// The target takes the last version of a deployed service without a trial.
+    fn check_version(&self, source: &str) -> Result<(), Failure> {
+        let (name, in_use) =
+            (self.name, self.state.nodes.get(source).and_then(|it| it.profiles.get(self.name)));
+        let has_failed =
+            in_use.is_some_and(|it| matches!(it.change, ProfileChange::Reverted | ProfileChange::Trying));
+        if !has_failed || versions::of(&config::signed(&self.state)?, name)?.is_empty() {
+            return Ok(());
+        }
+        let rollback = suggest::command(&["service", "rollback", name]);
+        Err(Failure::new(
+            Exit::Failed,
+            format!("cannot move {name}: its last change has not passed its trial on {source}"),
+        )
+        .next(format!("if it has failed, deploy a corrected image or run `{rollback}`; then try again")))
+    }
+
+    /// Waits until the target has the image of a deployed service.
+    fn await_image(&self) -> Result<(), Failure> {
+        let last = versions::of(&config::signed(&self.state)?, self.name)?.pop();
+        last.map_or(Ok(()), |it| {
+            upload::fetch_on(self.gateway, &self.target, (self.name, it.image), self.output)
+        })
     }
 
     fn next_sequence(&self) -> Result<u64, Failure> {
@@ -327,7 +359,8 @@ impl<'a> Change<'a> {
         let began = Instant::now();
         let switched = statement::send(self.gateway, &freeze)
             .and_then(|_| self.pass(&last))
-            .and_then(|_| statement::send(self.gateway, &commit));
+            .and_then(|_| self.await_image())
+            .and_then(|()| statement::send(self.gateway, &commit));
         if let Err(failure) = switched {
             self.give_up(&frozen, &moved, failure)?;
         }

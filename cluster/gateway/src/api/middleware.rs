@@ -34,8 +34,15 @@ pub async fn require_key(
         return next.call(request).await;
     };
     request.extensions_mut().insert(operator.clone());
-    // The parts of a restore are too many to log; its beginning and its switch are logged. So is the opening of a connection.
-    let is_part = [RESTORE_PART_PATH, CONNECT_INPUT_PATH, CONNECT_DELIVERED_PATH].contains(&path);
+    // The parts of a restore are too many to log; its beginning and its switch are logged. So is the opening of a connection,
+    // and so are the settings that deploy an image.
+    let is_part = [
+        orama_protocol::images::NODE_IMAGE_PATH,
+        RESTORE_PART_PATH,
+        CONNECT_INPUT_PATH,
+        CONNECT_DELIVERED_PATH,
+    ]
+    .contains(&path);
     if request.method() == Method::GET || is_part {
         access::permit(&operator, needed)?;
         node_key::permit(request.request(), path, b"").await?;

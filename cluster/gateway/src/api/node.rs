@@ -187,7 +187,7 @@ pub async fn metrics(
 }
 
 /// The name as profiles may have it; which services a node has is its agent's to say. None is all.
-fn service_name(asked: Option<&str>) -> Result<&str, ApiError> {
+pub(super) fn service_name(asked: Option<&str>) -> Result<&str, ApiError> {
     let name = asked.unwrap_or("all");
     let harmless = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.len() <= SERVICE_LIMIT_CHARS && name.chars().all(harmless) {

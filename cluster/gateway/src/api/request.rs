@@ -22,11 +22,19 @@ pub async fn body(payload: web::Payload) -> Result<web::Bytes, ApiError> {
 }
 
 pub async fn body_of_at_most(limit_bytes: usize, payload: web::Payload) -> Result<web::Bytes, ApiError> {
+    body_within(BODY_LIMIT, limit_bytes, payload).await
+}
+
+pub async fn body_within(
+    limit: Duration,
+    limit_bytes: usize,
+    payload: web::Payload,
+) -> Result<web::Bytes, ApiError> {
     let late = || {
-        let message = format!("the body took longer than {} s", BODY_LIMIT.as_secs());
+        let message = format!("the body took longer than {} s", limit.as_secs());
         ApiError::coded(ErrorCode::RequestTimeout, message)
     };
-    tokio::time::timeout(BODY_LIMIT, read(limit_bytes, payload)).await.map_err(|_| late())?
+    tokio::time::timeout(limit, read(limit_bytes, payload)).await.map_err(|_| late())?
 }
 
 async fn read(limit_bytes: usize, mut payload: web::Payload) -> Result<web::Bytes, ApiError> {

@@ -14,6 +14,7 @@ use orama_protocol::cluster::{CLUSTER_NAME_PATH, ClusterInfo, ClusterName, LABEL
 use orama_protocol::diagnosis::{Diagnosis, NODE_DIAGNOSIS_PATH};
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, PlaceAnswer};
 use orama_protocol::gateway::*;
+use orama_protocol::images::{ImageProgress, NODE_IMAGE_PATH};
 use orama_protocol::invite::*;
 use orama_protocol::keys::{
     KeyCheck, NODE_KEY_CHECK_PATH, NODE_RENEWAL_PATH, RECOVERY_COPIES_PATH, RecoveryCopies, RecoveryCopy,
@@ -49,8 +50,9 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use super::node::{LogsQuery, NodeQuery, ProfileQuery, RefusalsQuery};
 use super::{
     Access, adopt, alarm_heartbeat, alarm_targets, alarms, audit, backup, certificate, cluster, connect,
-    description, diagnosis, dismissal, enroll, events, fleet, invite, keys, label, leave, metrics, node,
-    node_key, operator, owner, replicas, role, rotation, sealing_key, secret, sign_in, statements, update,
+    description, diagnosis, dismissal, enroll, events, fleet, image, invite, keys, label, leave, metrics,
+    node, node_key, operator, owner, replicas, role, rotation, sealing_key, secret, sign_in, statements,
+    update,
 };
 
 pub(super) type Describe = fn(&mut SchemaGenerator) -> Schema;
@@ -151,6 +153,8 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     GET "/v1/node/refusals", READ, node::refusals[RefusalsQuery]() -> [Refusals];
     /// Get a service's profile in a node's release, with its sets and the release signers
     GET NODE_PROFILE_PATH, READ, node::profile[ProfileQuery]() -> [ReleaseProfile];
+    /// Send a node files of an image, or none, and learn which it still lacks
+    PUT NODE_IMAGE_PATH, OWN, image::send[image::PackQuery]() -> [ImageProgress];
     /// Get a node's Prometheus metrics
     GET "/v1/node/metrics", READ, node::metrics[NodeQuery]() -> [] "text/plain";
     /// Adopt a node that its owner's wallet enrolled

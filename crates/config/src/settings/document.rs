@@ -12,6 +12,7 @@ use toml::{Table, Value};
 
 use super::credentials::{self, Values};
 use super::declarations::{self, Declaration};
+use super::deployments::{self, Version};
 use super::homes::{self, Home};
 use super::services::Service;
 use super::{LokiLogin, Settings, backup, loki, machine};
@@ -27,7 +28,8 @@ const SALT: &str = "salt";
 const MEMBERS: &str = "members";
 const SERVICES: &str = "services";
 /// The tables that no file of settings shows or replaces, each with the command that writes it.
-const OF_COMMANDS: [(&str, &str); 2] = [(homes::TABLE, "move"), (declarations::TABLE, "add")];
+const OF_COMMANDS: [(&str, &str); 3] =
+    [(homes::TABLE, "service move"), (declarations::TABLE, "service add"), (deployments::TABLE, "deploy")];
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -113,9 +115,7 @@ impl Document {
             )));
         }
         if let Some((table, command)) = OF_COMMANDS.iter().find(|(table, _)| file.contains_key(*table)) {
-            return Err(SettingsError::Invalid(format!(
-                "remove [{table}]: use `orama service {command}` instead"
-            )));
+            return Err(SettingsError::Invalid(format!("remove [{table}]: use `orama {command}` instead")));
         }
         let Some((group, name)) = scope.path() else {
             let kept = current.public.clone().into_iter().filter(|(table, _)| is_of_commands(table));
@@ -176,11 +176,29 @@ impl Document {
         Self::validate(public, self)
     }
 
-    /// Without the service's declaration, home, placement, revisions, quotas, credentials and backup interval.
+    /// The versions of each deployed service, or why this release cannot read them.
+    pub fn deployments(&self) -> Result<BTreeMap<String, Vec<Version>>, String> {
+        deployments::read(&self.public)
+    }
+
+    pub fn with_versions(&self, name: &str, versions: &[Version]) -> Result<Self, SettingsError> {
+        let (mut all, mut public) =
+            (self.deployments().map_err(SettingsError::Invalid)?, self.public.clone());
+        all.insert(name.into(), versions.into());
+        all.retain(|_, versions| !versions.is_empty());
+        public.remove(deployments::TABLE);
+        if !all.is_empty() {
+            public.insert(deployments::TABLE.into(), Value::try_from(all).expect("versions are TOML"));
+        }
+        Self::validate(public, self)
+    }
+
+    /// Without the service's declaration, versions, home, placement, revisions, quotas, credentials and backup interval.
     pub fn without_service(&self, name: &str) -> Result<Self, SettingsError> {
         let mut public = self.with_declaration(name, None)?.public;
         for path in [
             &[homes::TABLE][..],
+            &[deployments::TABLE],
             &[SERVICES],
             &["quotas"],
             &[credentials::TABLE],
@@ -378,7 +396,7 @@ impl Document {
             .map_or(Ok(()), credentials::check)
             .map_err(SettingsError::Invalid)?;
         homes::read(&self.public).map_err(|error| SettingsError::Invalid(one_line(&error)))?;
-        self.declarations().map_err(SettingsError::Invalid)?;
+        self.declarations().and(self.deployments()).map_err(SettingsError::Invalid)?;
         let is_empty = |(key, value): &(&String, &Redacted)| {
             key.starts_with(credentials::TABLE) && value.expose().is_empty()
         };
@@ -394,6 +412,7 @@ impl Document {
         problems
             .extend(homes::read(&self.public).err().map(|it| format!("ignoring [home]: {}", one_line(&it))));
         problems.extend(self.declarations().err().map(|why| format!("ignoring [declaration]: {why}")));
+        problems.extend(self.deployments().err().map(|why| format!("ignoring [deployment]: {why}")));
         for section in self.filled() {
             let name = section.0.clone();
             let mut section = Table::from_iter([section]);

@@ -163,7 +163,8 @@ impl Service {
             None => shipped.clone(),
         };
         if let Some(key) = fixed_key(&shipped, &policy) {
-            return Err(format!("cannot change {key} of {name} on a running node; publish a release"));
+            let next = if shipped.is_deployed() { "remove the service first" } else { "publish a release" };
+            return Err(format!("cannot change {key} of {name} on a running node; {next}"));
         }
         let policy = policy.with_mode(self.mode.unwrap_or(policy.seccomp.mode));
         let changes = diff(&shipped, &policy);
@@ -229,7 +230,7 @@ impl Resolved {
 fn fixed_key(old: &Policy, new: &Policy) -> Option<&'static str> {
     let keys = [
         ("`name`", old.name != new.name),
-        ("`binary`", old.binary != new.binary),
+        ("`binary`", old.binary != new.binary && !old.is_deployed()),
         ("[user]", (old.uid, old.gid) != (new.uid, new.gid)),
         ("`writable`", old.filesystem.writable != new.filesystem.writable),
         ("`order` or `after`", (old.order, &old.after) != (new.order, &new.after)),
@@ -243,14 +244,16 @@ fn fixed_key(old: &Policy, new: &Policy) -> Option<&'static str> {
     keys.into_iter().find_map(|(key, differs)| differs.then_some(key))
 }
 
-fn root_files(policy: &Policy) -> Option<(&PathBuf, BTreeSet<&PathBuf>)> {
-    policy.own_root().map(|root| (&root.folder, root.hidden.iter().collect()))
+/// A release leaves out what its root hides. A deployed image has all its files.
+fn root_files(policy: &Policy) -> Option<Option<(&PathBuf, BTreeSet<&PathBuf>)>> {
+    policy.own_root().map(|root| (!root.is_image).then(|| (&root.folder, root.hidden.iter().collect())))
 }
 
 /// `diff` cannot rank these, yet they can turn off a password, load a module or name another service's secret.
 fn is_instructed_otherwise(old: &Policy, new: &Policy) -> bool {
-    (&old.args, &old.env, &old.files, &old.prepare, old.step_options(), old.scaling)
-        != (&new.args, &new.env, &new.files, &new.prepare, new.step_options(), new.scaling)
+    let directory = |policy: &Policy| policy.own_root().and_then(|root| root.working_directory.clone());
+    (&old.args, &old.env, &old.files, &old.prepare, old.step_options(), old.scaling, directory(old))
+        != (&new.args, &new.env, &new.files, &new.prepare, new.step_options(), new.scaling, directory(new))
 }
 
 /// A profile with only such characters as a wallet shows, and with the same lines and meaning.

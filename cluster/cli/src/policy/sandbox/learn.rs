@@ -133,7 +133,7 @@ fn record(
 ) -> Result<(Recording, Lives), Failure> {
     need_root("learn")?;
     user::check(policy.uid, output)?;
-    let site = args.place.open(policy, &args.file, &args.command)?;
+    let site = args.place.open(policy, &args.file, &args.command, output)?;
     let setup = Setup {
         policy,
         site: &site,

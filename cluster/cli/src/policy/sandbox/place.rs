@@ -5,11 +5,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use orama_policy::{Common, Policy, Variables};
+use orama_container::Store;
+use orama_policy::{Common, Entrypoint, Policy, Variables};
 use tempfile::TempDir;
 
-use crate::bounded;
 use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::{bounded, container};
 
 /// Where a node mounts its data volume.
 const VOLUME: &str = "/opt/orama/.orama";
@@ -28,6 +30,9 @@ pub struct Place {
     /// Take the value of ${credential.NAME} from this file. Repeatable.
     #[arg(long, value_name = "NAME=FILE")]
     credential: Vec<String>,
+    /// The container image, for a profile whose [root] is one: a Docker or OCI archive or folder.
+    #[arg(long, value_name = "IMAGE")]
+    image: Option<PathBuf>,
     /// Run even if the profile's memory, process and CPU limits cannot be applied.
     #[arg(long)]
     without_limits: bool,
@@ -39,24 +44,56 @@ pub struct Site {
     /// Another program than the profile's, with its arguments.
     pub command: Option<(PathBuf, Vec<String>)>,
     pub root: Option<PathBuf>,
+    /// How the image in `root` starts, if it is one.
+    pub entrypoint: Option<Entrypoint>,
     pub data: Option<PathBuf>,
     pub without_limits: bool,
-    _scratch: Option<TempDir>,
+    _scratch: [Option<TempDir>; 2],
 }
 
 impl Place {
     /// `file` is that of the profile, and `words` are those after `--`.
-    pub fn open(&self, policy: &Policy, file: &Path, words: &[String]) -> Result<Site, Failure> {
-        let (variables, common, root) = (self.variables()?, self.common(policy)?, root_folder(policy, file)?);
-        let scratch = self.scratch(policy)?;
+    pub fn open(
+        &self,
+        policy: &Policy,
+        file: &Path,
+        words: &[String],
+        output: &Output,
+    ) -> Result<Site, Failure> {
+        let (variables, common, scratch) = (self.variables()?, self.common(policy)?, self.scratch(policy)?);
+        let (root, entrypoint, store) = match (&self.image, policy.is_deployed()) {
+            (None, false) => (root_folder(policy, file)?, None, None),
+            (Some(path), true) => {
+                let (image, folder) = (container::read(path, output)?, temporary_folder("orama-image-")?);
+                let store = Store::at(folder.path());
+                image.install(&store, &|_, _| Ok(())).map_err(|error| {
+                    Failure::new(Exit::Failed, format!("cannot unpack the image in /var/tmp: {error}"))
+                })?;
+                (Some(store.root(&image.id())), Some(image.entrypoint().clone()), Some(folder))
+            }
+            (_, is_deployed) => {
+                let what =
+                    format!("cannot run {}: --image and `image = true` in [root] go together", policy.name);
+                return Err(Failure::new(Exit::Usage, what).next(if is_deployed {
+                    "add --image IMAGE"
+                } else {
+                    "leave out --image"
+                }));
+            }
+        };
         Ok(Site {
             variables,
             common,
-            command: command(words, root.as_deref())?,
+            // The sandbox searches an image's own PATH.
+            command: match words {
+                [name, arguments @ ..] if entrypoint.is_some() => Some((name.into(), arguments.to_vec())),
+                _ => command(words, root.as_deref())?,
+            },
             root,
+            entrypoint,
             data: self.data()?.or_else(|| Some(scratch.as_ref()?.path().into())),
             without_limits: self.without_limits,
-            _scratch: scratch,
+            _scratch: [scratch, store],
         })
     }
 
@@ -84,12 +121,7 @@ impl Place {
         {
             return Ok(None);
         }
-        let made =
-            fs::canonicalize("/var/tmp").and_then(|folder| TempDir::with_prefix_in("orama-run-", folder));
-        made.map(Some).map_err(|error| {
-            Failure::new(Exit::Failed, format!("cannot create a folder in /var/tmp: {error}"))
-                .next("add --data DIR")
-        })
+        temporary_folder("orama-run-").map(Some).map_err(|failure| failure.next("add --data DIR"))
     }
 
     /// The folder of `--data`, made if it is missing. The sandbox follows no symlink on the way to it.
@@ -119,6 +151,11 @@ impl Place {
         }
         Ok(variables)
     }
+}
+
+fn temporary_folder(prefix: &str) -> Result<TempDir, Failure> {
+    let made = fs::canonicalize("/var/tmp").and_then(|folder| TempDir::with_prefix_in(prefix, folder));
+    made.map_err(|error| Failure::new(Exit::Failed, format!("cannot create a folder in /var/tmp: {error}")))
 }
 
 /// Finds the program of the words after `--`, in the service's own root if it has one.

@@ -55,7 +55,7 @@ pub fn execute(args: &RunArgs, output: &Output) -> Result<ExitCode, Failure> {
     let policy = Arc::new(super::read(&args.file, &args.sets)?);
     need_root("run")?;
     user::check(policy.uid, output)?;
-    let site = args.place.open(&policy, &args.file, &args.command)?;
+    let site = args.place.open(&policy, &args.file, &args.command, output)?;
     let setup =
         Setup { policy: &policy, site: &site, audit: args.audit, trace: args.trace, stdout_to_stderr: false };
     let session = Session::prepare(&setup)?;

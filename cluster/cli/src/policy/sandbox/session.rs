@@ -37,6 +37,7 @@ impl Setup<'_> {
     pub fn outside(&self) -> Outside {
         let binary = self.site.command.as_ref().map_or(&self.policy.binary, |(program, _)| program);
         match self.site.root.as_ref().zip(self.policy.own_root()) {
+            Some((folder, root)) if root.executes_all => Outside::in_root(folder, [&"/".into()].into_iter()),
             Some((folder, root)) => {
                 Outside::in_root(folder, self.policy.started_programs().chain(&root.programs).chain([binary]))
             }
@@ -116,7 +117,10 @@ impl<'a> Session<'a> {
         let mut preparation = Preparation::new(setup.policy, &setup.site.variables).base(&base).cgroup(&name);
         preparation = preparation.common(&setup.site.common).imitate_node();
         if let Some(folder) = &setup.site.root {
-            preparation = preparation.root_folder(folder);
+            preparation = match &setup.site.entrypoint {
+                Some(entrypoint) => preparation.image(folder, entrypoint),
+                None => preparation.root_folder(folder),
+            };
         }
         if let Some((program, arguments)) = &setup.site.command {
             preparation = preparation.command(program, arguments.clone());

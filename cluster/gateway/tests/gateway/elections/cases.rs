@@ -198,6 +198,18 @@ cases! { |c, path|
         c.target.serves(orama_protocol::service_data::AGENT_MOVE_PATH, "{}".into());
         c.post(path, request).await
     };
+    send_image [orama_protocol::images::NODE_IMAGE_PATH] {
+        let query = format!("service=shop&image={}", sha256("an image"));
+        let of_agent = format!("{}?{query}&cursor=0", orama_protocol::images::AGENT_IMAGE_PATH);
+        c.target.serves(&of_agent, json!({ "installed": true }).to_string());
+        let path = format!("{}&{query}", of_target(c, path));
+        let mut response = c.send("PUT", &path, KEY, &Value::Null).await.unwrap();
+        if c.changes_leader().await {
+            response = c.send("PUT", &path, KEY, &Value::Null).await.unwrap();
+        }
+        assert_eq!(response.status, 200, "{response:?}");
+        response.body
+    };
     cancel_restore [RESTORE_CANCEL_PATH] c.post(path, json!({})).await;
     sealing_key [SEALING_KEY_PATH] c.post(path, json!({ "key": null })).await;
     settings [STATEMENT_PATH] {

@@ -1,0 +1,96 @@
+//! Decides which images this node needs and keeps. The control plane has every version in the settings, so that any of its
+//! nodes can serve a new node or a rollback. A worker has only those of its own services.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use orama_container::Hash;
+use orama_protocol::agent::ServiceState;
+use orama_protocol::roles::NodeRole;
+
+use super::Key;
+use crate::facts::{Facts, Member};
+
+/// An upload is kept this long after its last request, although the settings do not name it.
+pub(super) const UPLOAD_KEPT: Duration = Duration::from_secs(3600);
+/// The node asks its peers for the files of an upload for this long after its last request.
+const UPLOAD_ACTIVE: Duration = Duration::from_secs(60);
+
+/// In the order of urgency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Need {
+    /// The service runs it, or is to run it.
+    Current,
+    Uploaded,
+    /// A rollback may return to it. It is verified only then.
+    Spare,
+}
+
+pub(super) struct Plan {
+    pub needed: Vec<(Key, Need)>,
+    /// The images of each service that stay. It is `None` while the node cannot tell, and so deletes nothing.
+    pub kept: Option<BTreeMap<String, BTreeSet<Hash>>>,
+    /// Whether that is because a service is changing its version. Nothing announces the end of that.
+    pub is_changing: bool,
+}
+
+/// Returns whether that node is entitled to the service's files.
+pub(super) fn may_have(facts: &Facts, member: &Member, service: &str) -> bool {
+    member.is_node && (!facts.is_worker(&member.node_id) || is_assigned(facts, &member.node_id, service))
+}
+
+/// The target of a move is assigned the service before it runs it.
+fn is_assigned(facts: &Facts, node_id: &str, service: &str) -> bool {
+    facts.assignment_of(service).named.contains(node_id)
+}
+
+/// Returns whether a process may still use a version that is no longer the service's, or a trial may return to one.
+fn is_changing(facts: &Facts) -> bool {
+    let services = facts.services();
+    facts.listed().iter().filter(|it| it.active.policy.is_deployed()).any(|listed| {
+        let name = &listed.release.service;
+        facts.trials().iter().any(|trial| trial.service() == Some(name))
+            || services.get(name).is_some_and(|status| status.state == ServiceState::Stopping)
+            || listed.active.image.is_none() && !facts.is_at_rest(name)
+    })
+}
+
+impl Plan {
+    /// `uploads` has the time since the last request for each, if they could be listed.
+    pub fn of(facts: &Facts, uploads: Option<Vec<(Key, Duration)>>) -> Self {
+        let deployed = facts.deployed_images();
+        let is_changing = is_changing(facts);
+        let is_sure = deployed.is_some() && uploads.is_some() && !is_changing;
+        let own_id = facts.variables().map(|it| it.node_id).unwrap_or_default();
+        let (mut needed, mut kept) = (Vec::new(), BTreeMap::<String, BTreeSet<Hash>>::new());
+        let mut add = |key: Key, need: Option<Need>| {
+            kept.entry(key.0.clone()).or_default().insert(key.1);
+            needed.extend(need.map(|need| (key, need)));
+        };
+        for listed in facts.listed() {
+            listed
+                .active
+                .image
+                .into_iter()
+                .for_each(|it| add((listed.release.service.clone(), it), Some(Need::Current)));
+        }
+        let is_worker = facts.is_own_role(NodeRole::Worker);
+        for (service, images) in
+            deployed.into_iter().flatten().filter(|(it, _)| !is_worker || is_assigned(facts, &own_id, it))
+        {
+            for (age, image) in images.into_iter().rev().enumerate() {
+                add(
+                    (service.clone(), image),
+                    if age == 0 { Some(Need::Current) } else { (!is_worker).then_some(Need::Spare) },
+                );
+            }
+        }
+        for (key, idle) in uploads.into_iter().flatten() {
+            add(key, (idle < UPLOAD_ACTIVE).then_some(Need::Uploaded));
+        }
+        needed.sort_by_key(|(_, need)| *need);
+        let mut seen = BTreeSet::new();
+        needed.retain(|(key, _)| seen.insert(key.clone()));
+        Self { needed, kept: is_sure.then_some(kept), is_changing }
+    }
+}

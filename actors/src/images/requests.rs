@@ -1,0 +1,89 @@
+//! Takes the files of an image from the gateway, and sends them to peers. No request changes what a service runs: only the
+//! owner's settings do.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use actix_web::{HttpRequest, HttpResponse, web};
+use orama_protocol::images::{ImageProgress, ImageQuery, WANTED_MAX, Wanted};
+use orama_protocol::routes::IMAGE_FILES;
+
+use super::disk::Disk;
+use super::{PUBLISHER, plan};
+use crate::facts::Facts;
+use crate::facts::images::ImageState;
+
+/// How long a request waits while the loop changes a store. It then answers that the node is busy.
+const TURN_LIMIT: Duration = Duration::from_secs(2);
+/// Each wanted file takes at most 110 bytes of JSON.
+const WANTED_LIMIT_BYTES: usize = 128 * WANTED_MAX;
+
+fn is_service_name(name: &str) -> bool {
+    (1..=32).contains(&name.len())
+        && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
+}
+
+/// Stores a pack, which may be empty, and says what the image still lacks. The loop then asks the peers for that too,
+/// and installs the image.
+pub async fn receive(
+    facts: &Facts,
+    volume_root: &Path,
+    query: &ImageQuery,
+    pack: web::Bytes,
+) -> io::Result<ImageProgress> {
+    let image = query.image.parse().ok().filter(|_| is_service_name(&query.service));
+    let image = image.ok_or_else(|| {
+        io::Error::new(io::ErrorKind::InvalidInput, "the service's or the image's name is malformed")
+    })?;
+    let (disk, key, cursor) = (Disk::new(facts, volume_root), (query.service.clone(), image), query.cursor);
+    let mut progress = ImageProgress::default();
+    progress.cursor = cursor;
+    let Ok(turn) = tokio::time::timeout(TURN_LIMIT, disk.turn()).await else { return Ok(progress) };
+    let known = facts.clone();
+    let received = disk.run(turn, move |disk, permit| {
+        disk.note_upload(&key)?;
+        match known.image_state(&key.0, image) {
+            Some(ImageState::Installed(_)) => progress.installed = true,
+            state => {
+                let needs = disk.store(&key.0).receive(&image, cursor, &pack, permit)?;
+                // If the installation finds a file damaged, the next request has to look at all of them.
+                progress.cursor = if needs.wanted.is_empty() { 0 } else { needs.cursor };
+                (progress.wanted, progress.missing_bytes) = (needs.wanted, needs.missing_bytes);
+                if let Some(ImageState::Failed(why)) = state {
+                    progress.problem = Some(why);
+                }
+                if pack.is_empty() || progress.wanted.is_empty() {
+                    known.shared_images(PUBLISHER).wake.notify_one();
+                }
+            }
+        }
+        Ok(progress)
+    });
+    received.await
+}
+
+pub(crate) fn routes(config: &mut web::ServiceConfig) {
+    let limit = web::JsonConfig::default().limit(WANTED_LIMIT_BYTES);
+    config.service(web::resource(IMAGE_FILES.path).app_data(limit).post(send));
+}
+
+async fn send(
+    (facts, volume_root): (web::Data<Facts>, web::Data<PathBuf>),
+    request: HttpRequest,
+    service: web::Path<String>,
+    wanted: web::Json<Vec<Wanted>>,
+) -> HttpResponse {
+    let from = request.peer_addr().map(|peer| peer.ip());
+    let members = facts.node().members;
+    let caller = members.iter().find(|member| from.is_some_and(|from| from == member.wg_ip));
+    if !is_service_name(&service) || !caller.is_some_and(|caller| plan::may_have(&facts, caller, &service)) {
+        return HttpResponse::Forbidden().finish();
+    }
+    let store = Disk::new(&facts, &volume_root).store(&service);
+    match orama_runtime::blocking(move || store.send(&wanted)).await {
+        Ok(Ok(pack)) if pack.is_empty() => HttpResponse::NoContent().finish(),
+        Ok(Ok(pack)) => HttpResponse::Ok().body(pack),
+        Ok(Err(_)) | Err(_) => HttpResponse::InternalServerError().finish(),
+    }
+}

@@ -1,0 +1,169 @@
+//! `orama deploy`: finds or writes the profile of an image, and declares or revises its service. `versions` does the rest.
+
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use orama_config::settings::services::Service;
+use orama_config::settings::{Document, Scope};
+use orama_container::Image;
+use orama_policy::{Policy, State};
+
+use super::versions::{self, Deployment};
+use super::{Cluster, ProfileFile, Rollout, declare, invalid};
+use crate::config::{self, declarations, homes};
+use crate::connection::Connection;
+use crate::consent::Consent;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::text::printable;
+use crate::{container, statement, suggest};
+
+/// The sections of a profile's explanation that say what it grants.
+const GRANTS: [&str; 4] = ["Files", "Network", "Rights", "Limits"];
+
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  docker save shop:latest | orama deploy - --name shop --yes
+  orama deploy shop.tar --name shop --dry-run
+
+Exit codes: 0 every node runs it, 1 it failed, 2 the image or the profile is invalid, 4 signatures are missing, 6 a node is
+off or has not finished.")]
+pub struct DeployArgs {
+    /// A Docker or OCI archive or folder, or `-` for standard input.
+    image: PathBuf,
+    /// The name of the service.
+    #[arg(long, value_parser = container::service_name)]
+    name: String,
+    /// Its profile, which is written if it does not exist [default: NAME.toml].
+    #[arg(long, value_name = "FILE")]
+    profile: Option<PathBuf>,
+    #[command(flatten)]
+    rollout: Rollout,
+}
+
+pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
+    let DeployArgs { image, name, profile, mut rollout } = args;
+    let (path, name) = (profile.unwrap_or_else(|| format!("{name}.toml").into()), &name);
+    // A wrong key is reported before the image is read, and the settings are read after that long wait.
+    connection.with_key()?;
+    let image = container::read(&image, output)?;
+    let mut cluster = Cluster::open(connection, &rollout.nodes, statement::state_with_secrets)?;
+    let current = config::signed(&cluster.state)?;
+    let declared = declarations::of(&current)?.remove(name).map(|it| it.profile);
+    let in_use = declared.map(|declared| current.service(&Scope::Cluster, name).profile.unwrap_or(declared));
+    let file = profile_file(&path, name, in_use.as_deref(), &image, output)?;
+    let policy = file.parse(&declarations::release(&cluster.gateway, &cluster.state, &current)?)?;
+    check(&policy, name, &path, &image)?;
+
+    let (wallet, mut consent) = (OnceCell::new(), Consent::GIVEN);
+    rollout.approval.approve_by_default();
+    let after = if let Some(in_use) = in_use {
+        let scope = std::mem::replace(&mut cluster.scope, Scope::Cluster);
+        cluster.selected = cluster.state.nodes.keys().cloned().collect();
+        let mut after = current.clone();
+        if in_use != file.portable()? {
+            consent = rollout.change.consent;
+            after = cluster.changed(name, &rollout, cluster.revision(&file, None)?, &wallet, output)?;
+        }
+        placed_again(after, &policy, &scope, &cluster)?
+    } else {
+        output.progress(&format!("the profile of {name} grants this:"));
+        let sections = orama_policy::explain(&policy).into_iter().filter(|it| GRANTS.contains(&it.title));
+        sections
+            .flat_map(|it| it.lines)
+            .for_each(|line| output.progress(&printable(&format!("  {}", line.text), 300)));
+        if !rollout.change.dry_run {
+            let consent = std::mem::replace(&mut rollout.change.consent, Consent::GIVEN);
+            consent
+                .ask(&format!("{name} is added with this profile, which you approve as a release signer"))?;
+        }
+        declare::declared(&cluster, &file, &rollout, &wallet, output)?
+    };
+    let label = image.hints().name.as_deref().unwrap_or_default();
+    let Cluster { gateway, state, .. } = cluster;
+    let deployment = Deployment { gateway, state, name, change: &rollout.change, wallet, output };
+    deployment.roll_out(after, (image.id(), label), Some(&image), consent)
+}
+
+/// Writes the file unless it exists. A machine that lacks it gets the profile that the cluster has.
+fn profile_file<'a>(
+    path: &'a Path,
+    name: &str,
+    in_use: Option<&str>,
+    image: &Image,
+    output: &Output,
+) -> Result<ProfileFile<'a>, Failure> {
+    if path.symlink_metadata().is_err() {
+        let text = in_use.map_or_else(|| container::draft(name, image.hints(), output), str::to_owned);
+        orama_files::create(path, text.as_bytes(), 0o666).map_err(|error| {
+            Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
+                .next("name another file with --profile")
+        })?;
+        output.progress(&format!("wrote {}; keep it with the application's source", path.display()));
+    }
+    ProfileFile::read(path)
+}
+
+fn check(policy: &Policy, name: &str, path: &Path, image: &Image) -> Result<(), Failure> {
+    let entrypoint = image.entrypoint();
+    let has_command =
+        !(entrypoint.program.is_empty() && entrypoint.arguments.is_empty() && policy.args.is_empty());
+    let why = match () {
+        () if policy.name != name => format!("it is the profile of {}", policy.name),
+        () if !policy.is_deployed() => "it lacks `image = true` in [root]".into(),
+        () if !has_command && policy.binary.as_os_str().is_empty() => {
+            "the image has no command; set `binary`".into()
+        }
+        () => return Ok(()),
+    };
+    Err(declarations::refused(&format!("cannot deploy {name} with {}: {why}", path.display())))
+}
+
+/// Places a service that has no version, as after its removal. Its data decides where, or else the command's flags do.
+fn placed_again(
+    settings: Document,
+    policy: &Policy,
+    scope: &Scope,
+    cluster: &Cluster,
+) -> Result<Document, Failure> {
+    let name = policy.name.as_str();
+    let (has_version, placement) = (!versions::of(&settings, name)?.is_empty(), settings.lenient().0);
+    let home = settings.homes().remove(name).map(|home| home.node);
+    let runs = |id: &str| homes::runs(&placement, &cluster.state, id, name);
+    let is_off = !cluster.state.nodes.keys().any(|id| runs(id));
+    let is_there = match scope {
+        Scope::Cluster => true,
+        Scope::Node(id) => runs(id),
+        Scope::Label(_) => settings.service(scope, name).run == Some(true),
+    };
+    if has_version && !is_there {
+        let [enable, moves] = [["enable", name, "--node"], ["move", name, "--to"]]
+            .map(|words| suggest::command(&[&["service"], &words[..], &["NODE"]].concat()));
+        return Err(Failure::new(Exit::Usage, format!("cannot place {name}: it is deployed already")).next(
+            format!(
+                "leave out --node and --label, and use `{}`",
+                if home.is_some() { moves } else { enable }
+            ),
+        ));
+    }
+    match (home, scope) {
+        _ if has_version => Ok(settings),
+        (Some(home), _) if runs(&home) => Ok(settings),
+        (Some(home), _) => homes::placed_on(settings, name, &[&home], &cluster.state),
+        // Each node has data of its own, and the removal has forgotten which ones ran the service.
+        (None, Scope::Cluster | Scope::Label(_)) if policy.state() == State::PerNode && is_off => {
+            Err(Failure::new(
+                Exit::Usage,
+                format!("cannot place {name}: it would start empty on nodes without its data"),
+            )
+            .next("name one of its nodes with --node, and enable it for the others afterwards"))
+        }
+        (None, Scope::Cluster) if is_off => {
+            let service = Service { run: None, ..settings.service(scope, name) };
+            settings.with_service(scope, name, &service).map_err(invalid)
+        }
+        (None, _) => declare::placed_in(settings, scope, name),
+    }
+}

@@ -1,0 +1,221 @@
+//! docs/operate/deploy.md: two images that no release has. `page` runs on every node, and gets a good and a bad version.
+//! `shop` is nginx with a volume. While a client writes to it, it outlasts new versions, a join, a move, a power cut and an
+//! update, and then the death and the leave of nodes, its removal and a total loss.
+
+use std::fs;
+
+use orama_testing::images::{Layer, archive};
+use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::outcome::OrFail;
+use qemu_tests::owned::OwnedCluster;
+use qemu_tests::process::Process;
+use qemu_tests::publisher::Publisher;
+use qemu_tests::writer::{Store as _, Writer};
+use serde_json::{Value, json};
+
+use crate::added_service::{self, SHIPPED, change};
+use crate::examples::documents::Documents;
+use crate::examples::kit;
+
+const SHOP: &str = "shop";
+const PAGE: &str = "page";
+const NODES: [&str; 4] = ["node-10.0.0.1", "node-10.0.0.2", "node-10.0.0.3", "node-10.0.0.4"];
+/// A document that every backup has. The writer never gets so far.
+const KEPT: u64 = 1_000_000;
+/// The document that says which version runs.
+const VERSION: u64 = 2_000_000;
+const ENTRY_SCRIPT: &str = "#!/bin/busybox sh\nset -e\n/bin/busybox mkdir -p /data/files\nexec \"$@\"\n";
+const NGINX_CONF: &str = "pid /run/nginx.pid; error_log /dev/stderr; events {} http { access_log off;
+    client_body_temp_path /data/body; proxy_temp_path /tmp/p; fastcgi_temp_path /tmp/f; uwsgi_temp_path /tmp/u;
+    scgi_temp_path /tmp/s; server { listen 80; root /data/files; dav_methods PUT; location = /item-VERSION { root /srv; } } }";
+
+#[test]
+fn deployed_images_keep_their_versions_and_data_through_every_operation() {
+    let artifacts = Artifacts::from_environment().or_fail();
+    let (published, mut owned) = (artifacts.image(Image::Published).or_fail(), boot(&artifacts, "deploy", 4));
+    let _server = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
+    kit::grow(&mut owned, 2, &[]);
+    let first = deploy_shop(&owned, "one");
+    let (orama, documents) = connect(&owned, SHOP);
+    owned.wait("a document", || documents.write(KEPT));
+    let writer = Writer::start(&owned, SHOP, documents);
+    let second = deploy_shop(&owned, "two");
+    let sent = [&first, &second].map(|answer| answer["sent_bytes"].as_u64().expect("a size"));
+    assert!(sent[0] > 4 << 20 && sent[1] < 100 << 10, "{sent:?}");
+    writer.continues_after(&owned, "a new version");
+
+    owned.joins(2).or_fail();
+    owned.lead_through(0..3);
+    owned.wait_healthy(3);
+    a_bad_version_stops_at_one_node(&mut owned);
+    let moved = change(&owned, &["move", SHOP, "--to", NODES[2]]);
+    change(
+        &owned,
+        &["set-aside", SHOP, "--node", NODES[0], "--delete", moved["copy"].as_str().expect("a copy")],
+    );
+    assert_eq!(version_of(&owned, SHOP), "two");
+    change(&owned, &["rollback", SHOP]);
+    assert_eq!(version_of(&owned, SHOP), "one");
+    writer.continues_after(&owned, "a move and a rollback");
+    kit::update(&owned, &published, &SHIPPED);
+    writer.finish(&owned);
+    drop(orama);
+    a_damaged_file_returns_from_a_peer(&mut owned);
+
+    let backup = kit::path(owned.fleet.folder(), "backup.tar");
+    owned.with_wallet(&["backup", "init"]).or_fail();
+    owned.wait_healthy(3);
+    owned.orama::<Value>(&["backup", "create", "--output", &backup]).or_fail();
+    owned.fleet.machine(2).power_cut().or_fail();
+    owned.wait_report("a dead node", |report| report.degraded.is_none() && !report.nodes[2].reachable);
+    let address = owned.fleet.public_address(3).to_string();
+    owned
+        .with_wallet(&["node", "replace", NODES[2], "--node-ip", &address, "--backup-file", &backup, "--yes"])
+        .or_fail();
+    owned.lead_through([0, 1, 3]);
+    assert_has_its_document(&owned, NODES[3], "one");
+    owned.with_wallet(&["node", "leave", NODES[1], "--yes"]).or_fail();
+    owned.lead_through([0, 3]);
+    removal_keeps_the_data(&mut owned);
+    owned.fleet.power_cut().or_fail();
+    drop(owned);
+
+    let new = boot(&artifacts, "deploy-new", 1);
+    let listed = new.with_wallet(&["backup", "list", "--file", &backup]).or_fail();
+    let cluster = listed["backups"][0]["cluster_id"].as_str().expect("an id");
+    new.with_wallet(&["backup", "restore", "--yes", "--file", &backup, "--from-cluster", cluster]).or_fail();
+    new.wait("the next step", || {
+        let alarms = format!("{:?}", new.status(NODES[0]).or_fail().named_alarms);
+        if alarms.contains("run `orama deploy IMAGE --name shop`") { Ok(()) } else { Err(alarms) }
+    });
+    deploy_shop(&new, "four");
+    assert_has_its_document(&new, NODES[0], "four");
+}
+
+fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
+    let owned = added_service::boot(artifacts, run, machines);
+    kit::link_packages("bookworm", "nginx,busybox", &owned.fleet.folder().join("base"));
+    owned
+}
+
+fn connect(owned: &OwnedCluster, name: &str) -> (Process, Documents) {
+    let (orama, printed) = kit::connect(owned, &[name, "--listen", "0"]);
+    (orama, Documents::plain(owned, kit::listen(&printed)))
+}
+
+/// Returns the command's answer, or all that it printed.
+fn deploy(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> Result<Value, String> {
+    let folder = owned.fleet.folder();
+    let top = Layer::at(1_700_000_000)
+        .program("usr/local/bin/entry.sh", ENTRY_SCRIPT)
+        .file("etc/nginx/nginx.conf", NGINX_CONF.replace("VERSION", &VERSION.to_string()))
+        .file(&format!("srv/item-{VERSION}"), version);
+    let layers = [Layer::at(0).tree(&folder.join("base")).finish(), top.finish()];
+    let [image, profile] = ["tar", "toml"].map(|kind| kit::path(folder, &format!("{name}.{kind}")));
+    fs::write(&image, archive(config, &layers)).or_fail();
+    let ended = owned.with_wallet(&["deploy", &image, "--name", name, "--profile", &profile, "--yes"]);
+    owned.told(&format!("{name} {version}: {ended:?}"));
+    ended.map_err(|error| error.to_string())
+}
+
+fn deploy_shop(owned: &OwnedCluster, version: &str) -> Value {
+    let config = json!({
+        "Entrypoint": ["entry.sh"], "Cmd": ["nginx", "-e", "/dev/stderr", "-g", "daemon off;"], "StopSignal": "SIGQUIT",
+        "ExposedPorts": { "80/tcp": {} }, "Volumes": { "/data": {} },
+    });
+    deploy(owned, SHOP, &config, version).unwrap()
+}
+
+fn deploy_page(owned: &OwnedCluster, folder: &str, version: &str) -> Result<Value, String> {
+    let config = json!({ "Cmd": ["busybox", "httpd", "-f", "-p", "8000", "-h", folder], "ExposedPorts": { "8000/tcp": {} } });
+    deploy(owned, PAGE, &config, version)
+}
+
+fn version_of(owned: &OwnedCluster, name: &str) -> String {
+    let (_orama, printed) = kit::connect(owned, &[name, "--listen", "0"]);
+    owned.wait("the version", || {
+        let mut curl = owned.fleet.network().command("/usr/bin/curl");
+        let url = format!("http://{}/item-{VERSION}", kit::listen(&printed));
+        kit::output(curl.env_clear().args(["-fsS", "--max-time", "30", &url]))
+    })
+}
+
+fn assert_has_its_document(owned: &OwnedCluster, home: &str, version: &str) {
+    kit::healthy(owned, home, &[SHOP]);
+    owned.wait("the gateway's report", || {
+        let printed = owned.printed(&["status", "--once"]);
+        if printed.contains(&format!("shop is down whenever {home} is")) { Ok(()) } else { Err(printed) }
+    });
+    assert_eq!(version_of(owned, SHOP), version);
+    let (_orama, documents) = connect(owned, SHOP);
+    assert!(owned.wait("an answer", || documents.has(KEPT)));
+}
+
+/// Returns the names in the node's store of the service's images.
+fn roots(owned: &mut OwnedCluster, machine: usize, name: &str) -> Vec<std::path::PathBuf> {
+    let volume =
+        owned.fleet.machine(machine).inside().data(name).ancestors().nth(2).expect("the volume").to_owned();
+    let entries = fs::read_dir(volume.join("images").join(name).join("roots")).into_iter().flatten();
+    entries.map(|entry| entry.or_fail().path()).collect()
+}
+
+fn a_bad_version_stops_at_one_node(owned: &mut OwnedCluster) {
+    let assert_fails = |owned: &OwnedCluster| {
+        let printed = deploy_page(owned, "/missing", "bad").unwrap_err();
+        assert!(
+            printed.contains("can't change directory to '/missing'") && printed.contains("it is withdrawn"),
+            "{printed}"
+        );
+    };
+    assert_fails(owned);
+    deploy_page(owned, "/srv", "one").unwrap();
+    let processes = |owned: &OwnedCluster, only_page: bool| {
+        let services = NODES[..3].iter().map(|node| kit::healthy(owned, node, &[PAGE]).services);
+        Vec::from_iter(
+            services.flatten().filter(|(name, _)| (name == PAGE) == only_page).map(|(_, it)| it.pid),
+        )
+    };
+    let others = processes(owned, false);
+    let answer = deploy_page(owned, "/srv", "two").unwrap();
+    assert_eq!((&answer["version"], &answer["nodes"]), (&json!(2), &json!(NODES[..3])));
+    let before = processes(owned, true);
+    assert_fails(owned);
+    assert_eq!((&processes(owned, true)[1..], processes(owned, false)), (&before[1..], others));
+    assert_eq!(version_of(owned, PAGE), "two");
+    let history: Value = owned.orama(&["service", "history", PAGE]).or_fail();
+    assert_eq!(history["versions"].as_array().map(Vec::len), Some(2));
+    assert_eq!(deploy_page(owned, "/srv", "two").unwrap()["sent_bytes"], 0);
+    owned.wait_healthy(3);
+}
+
+/// The disk of the home changes a file of each version, and loses power.
+fn a_damaged_file_returns_from_a_peer(owned: &mut OwnedCluster) {
+    for root in roots(owned, 2, SHOP) {
+        let file = root.join(format!("srv/item-{VERSION}"));
+        fs::write(&file, "bad").and_then(|()| fs::File::open(&file)?.sync_all()).or_fail();
+    }
+    let machine = owned.fleet.machine(2);
+    machine.power_cut().or_fail();
+    machine.power_on().or_fail();
+    crate::providers::unlock(owned, 2, NODES[2]);
+    assert_has_its_document(owned, NODES[2], "one");
+}
+
+fn removal_keeps_the_data(owned: &mut OwnedCluster) {
+    change(owned, &["remove", PAGE]);
+    change(owned, &["remove", SHOP]);
+    owned.wait("their stop", || {
+        let services = owned.status(NODES[3]).or_fail().services;
+        if services.contains_key(SHOP) || services.contains_key(PAGE) { Err(services) } else { Ok(()) }
+    });
+    // This node has had no upload, which it would keep for an hour.
+    let folder =
+        owned.fleet.machine(3).inside().data(PAGE).ancestors().nth(2).expect("the volume").join("images");
+    owned.wait("the pruning", || {
+        if fs::read_dir(&folder).or_fail().count() == 0 { Ok(()) } else { Err("images are left") }
+    });
+    let refused = owned.with_wallet(&["service", "remove", SHOP, "--yes"]).unwrap_err();
+    assert!(refused.message().contains("has its data"), "{refused}");
+    deploy_shop(owned, "three");
+    assert_has_its_document(owned, NODES[3], "three");
+}

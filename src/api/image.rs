@@ -1,0 +1,21 @@
+//! `PUT /v1/agent/image`: one pack of the files of an image that is about to be deployed.
+
+use actix_web::{HttpResponse, web};
+use orama_protocol::errors::ErrorCode;
+use orama_protocol::images::ImageQuery;
+
+use super::{NodeContext, refuse};
+
+pub async fn receive(
+    node: web::Data<NodeContext>,
+    query: web::Query<ImageQuery>,
+    pack: web::Bytes,
+) -> HttpResponse {
+    match orama_actors::images::receive(&node.registry.facts, &node.volume_root, &query, pack).await {
+        Ok(progress) => HttpResponse::Ok().json(progress),
+        Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
+            refuse(ErrorCode::BadRequest, error.to_string())
+        }
+        Err(error) => refuse(ErrorCode::Conflict, error.to_string()),
+    }
+}
