@@ -17,6 +17,9 @@ use super::manifest::sha256;
 use super::programs::Purpose;
 use super::ship::{self, POLICIES, Shipment};
 use super::tool::{ToolError, run, tool};
+use nix::sys::stat::lutimes;
+use nix::sys::time::TimeVal;
+
 use super::{BUILD_TIME, ImageError};
 
 const BLOCK_BYTES: u64 = 4096;
@@ -274,14 +277,30 @@ fn install_libraries(system: &Path, mut wanted: BTreeSet<String>, folder: &Path)
     Ok(())
 }
 
+/// Gives everything below `path` the same time, except the files in `own_roots`.
+fn reset_times(path: &Path, own_roots: &Path) -> Result<(), RootfsError> {
+    let unreadable = |source| RootfsError::Read { path: path.into(), source };
+    let found = path.symlink_metadata().map_err(unreadable)?;
+    if found.is_dir() {
+        for entry in fs::read_dir(path).map_err(unreadable)? {
+            reset_times(&entry.map_err(unreadable)?.path(), own_roots)?;
+        }
+    } else if found.is_file() && path.starts_with(own_roots) {
+        return Ok(());
+    }
+    let time = TimeVal::new(BUILD_TIME as _, 0);
+    lutimes(path, &time, &time)
+        .map_err(|errno| RootfsError::Write { path: path.into(), source: errno.into() })
+}
+
 /// mksquashfs pads to 4096 bytes, which are verity's blocks too.
 fn pack(root: &Path, to: &Path, more: &[&str]) -> Result<(), RootfsError> {
-    let time = BUILD_TIME.to_string();
+    reset_times(root, &orama_config::root::below(root, Path::new(orama_policy::ROOTS)))?;
     let mut mksquashfs = tool("mksquashfs");
     // It refuses to have times given twice.
     mksquashfs.env_remove("SOURCE_DATE_EPOCH").arg(root).arg(to);
     mksquashfs.args(["-b", "131072", "-all-root", "-noappend", "-no-xattrs", "-no-progress", "-quiet"]);
-    mksquashfs.args(["-all-time", &time, "-mkfs-time", &time]).args(more);
+    mksquashfs.args(["-mkfs-time", &BUILD_TIME.to_string()]).args(more);
     run(&mut mksquashfs).map(|_| ()).map_err(RootfsError::Pack)
 }
 

@@ -168,7 +168,7 @@ impl Shipment {
     fn give_way_to_set(&self, file: &str) -> Result<(), ShipError> {
         let (name, folder) = (file.trim_end_matches(".toml"), self.at(POLICIES));
         let ours = folder.join("sets").join(file);
-        if !["daemon", "runtime", "workers"].contains(&name)
+        if !["container", "daemon", "runtime", "workers"].contains(&name)
             || !ours.exists()
             || folder.join("sets").is_symlink()
         {

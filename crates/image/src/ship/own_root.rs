@@ -2,9 +2,10 @@
 //! Nothing outside that service's sandbox reads it, so it may hold a shell or an interpreter.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+use std::{fs, io};
 
 use orama_config::root::below;
 use orama_policy::{OwnRoot, Policy, ROOTS};
@@ -58,7 +59,7 @@ impl Shipment {
                 fs::create_dir(&to).and_then(|()| set_mode(&to, 0o755))
             } else {
                 fs::File::open(&from).map_err(unreadable(&from))?;
-                fs::copy(&from, &to).and_then(|_| set_mode(&to, mode))
+                fs::copy(&from, &to).and_then(|_| set_mode(&to, mode)).and_then(|()| keep_time(found, &to))
             };
             copied.map_err(unwritable(&to))?;
             self.paths.insert(path);
@@ -95,6 +96,14 @@ impl Shipment {
         );
         Err(refused(folder, why))
     }
+}
+
+/// Web servers derive their validators from a file's time, so browsers would otherwise keep an old page.
+/// `SOURCE_DATE_EPOCH` is the latest time, as reproducible builds have it.
+fn keep_time(found: &fs::Metadata, copy: &Path) -> io::Result<()> {
+    let latest = std::env::var("SOURCE_DATE_EPOCH").ok().and_then(|text| text.trim().parse().ok());
+    let seconds = found.mtime().clamp(0, latest.unwrap_or(u32::MAX).into());
+    fs::File::open(copy)?.set_modified(UNIX_EPOCH + Duration::from_secs(seconds.unsigned_abs()))
 }
 
 /// Lists what the service sees, each folder before its content. It follows no link.

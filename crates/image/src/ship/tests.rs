@@ -254,6 +254,25 @@ fn an_own_root_keeps_its_shell_and_links_and_adds_nothing_to_the_os() {
 }
 
 #[test]
+fn only_the_files_of_an_own_root_keep_their_times_in_the_image() {
+    let (place, time) =
+        (with_own_root(), |seconds| std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds));
+    place.write("service/root/page", "");
+    fs::File::open(place.at("service/root/page")).unwrap().set_modified(time(7)).unwrap();
+    place.ship(None).unwrap();
+    crate::rootfs::pack_and_hash(&place.at("root"), &place.at("packed")).unwrap();
+    let mut unpack = std::process::Command::new("unsquashfs");
+    assert!(
+        unpack.arg("-d").args(["out", "packed"].map(|it| place.at(it))).output().unwrap().status.success()
+    );
+    let of = |path: &str| place.at("out").join(path).symlink_metadata().unwrap().modified().unwrap();
+    assert_eq!(of(".roots/mine/page"), time(7));
+    for path in ["", ".roots/mine", ".roots/mine/bin/sh", "etc/orama/policies/mine.toml"] {
+        assert_eq!(of(path), time(crate::BUILD_TIME), "{path}");
+    }
+}
+
+#[test]
 fn a_bad_own_root_is_refused_by_name() {
     let check = |expected: &str, spoil: &dyn Fn(&Place)| {
         let place = with_own_root();
