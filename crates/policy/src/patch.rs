@@ -141,11 +141,13 @@ fn sort<'a>(missing: &[&'a Observed]) -> (Plain<'a>, Shaped<'a>, Unwritten<'a>) 
 
 /// Nobody should get such a rule by pasting.
 fn dangerous(call: Sysno, danger: &str) -> String {
+    // Databases that are denied io_uring try the older interface next, which no recording has seen.
+    let fallback = if call == Sysno::io_uring_setup { ", \"io_setup\"" } else { "" };
     format!(
         "# No rule is written for {call}: it {danger}.\n\
          # If the service lives without it, let it fail quietly:\n\
          #   [[seccomp.deny]]\n\
-         #   syscalls = [\"{call}\"]\n\
+         #   syscalls = [\"{call}\"{fallback}]\n\
          #   errno = \"ENOSYS\"\n\
          #   why = \"…\"\n"
     )

@@ -4,7 +4,7 @@ use syscalls::x86_64::Sysno;
 
 use super::{Observed, allows, patch};
 use crate::verdict::Verdict;
-use crate::{Policy, Rule, Sets};
+use crate::{Call, Policy, Rule, Sets};
 
 /// The sets that are proposed. A call that is in several brings the first.
 const FAMILIES: [&str; 10] =
@@ -26,6 +26,9 @@ pub fn patch_with_sets(policy: &Policy, calls: &[Observed], sets: &Sets) -> Stri
     if !wanted.is_empty() && calls.iter().any(|seen| seen.call.sysno() == Some(Sysno::set_tid_address)) {
         wanted.extend(OF_LIBC.into_iter().filter(|name| offered.contains(name)));
     }
+    // Go's servers make their first such call at a download. A listed program may start only under load.
+    let implied = [("transfer", wanted.contains(&"network")), ("workers", lists_programs(policy))];
+    wanted.extend(implied.iter().filter(|(name, is)| *is && offered.contains(name)).map(|(name, _)| name));
     let is_in_use =
         |name: &str| policy.seccomp.allow.iter().any(|rule| rule.origin.set.as_deref() == Some(name));
     let is_covered = |name: &str| WITHIN_DAEMON.contains(&name) && wanted.contains(&"daemon");
@@ -38,12 +41,25 @@ pub fn patch_with_sets(policy: &Policy, calls: &[Observed], sets: &Sets) -> Stri
         seen.sort();
         seen.dedup();
         text += &match seen.is_empty() {
+            true if name == "workers" => "# Not seen, but [root] lists programs to start.\n".to_owned(),
+            true if name == "transfer" => "# Not seen, but servers come to need it.\n".to_owned(),
             true => "# Not seen, but programs on a C library come to need it.\n".to_owned(),
             false => format!("# Seen: {}\n", seen.join(", ")),
         };
         text += &format!("[[seccomp.include]]\nset = {name:?}\n\n");
     }
+    let execve = Observed { call: Call::new(Sysno::execve.id() as u32, [0; 6]), count: 0 };
+    if lists_programs(policy)
+        && is_missing(&&execve)
+        && calls.iter().all(|it| it.call.sysno() != Some(Sysno::execve))
+    {
+        text += "[[seccomp.allow]]\nsyscalls = [\"execve\"]\nwhy = \"It starts the programs that [root] lists.\"\n\n";
+    }
     text + &patch(policy, &left)
+}
+
+fn lists_programs(policy: &Policy) -> bool {
+    policy.own_root().is_some_and(|root| !root.programs.is_empty())
 }
 
 /// The network and child processes are proposed only to a program that uses them. No set may lift the
@@ -56,7 +72,7 @@ fn is_warranted(name: &str, rules: &[Rule], policy: &Policy, calls: &[Observed])
     };
     let is_used = match name {
         "network" => uses(&[Sysno::socket]),
-        "workers" => uses(&[Sysno::clone, Sysno::fork, Sysno::vfork]),
+        "workers" => lists_programs(policy) || uses(&[Sysno::clone, Sysno::fork, Sysno::vfork]),
         _ => !rules.is_empty(),
     };
     let own =

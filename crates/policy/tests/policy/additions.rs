@@ -85,12 +85,16 @@ fn more_code_or_secrets_are_a_gain() {
 #[test]
 fn a_harmless_call_brings_its_family_and_a_dangerous_one_nothing() {
     use Sysno::{chdir, execve, fork, fsync, ptrace, sendfile, set_tid_address, wait4};
-    let call = |name: Sysno| Call::new(name.id() as u32, [0; 6]);
+    // A socket is one of TCP.
+    let call = |name: Sysno| {
+        Call::new(name.id() as u32, if name == Sysno::socket { [2, 1, 0, 0, 0, 0] } else { [0; 6] })
+    };
     for (seen, allowed, refused) in [
         (&[set_tid_address, chdir, ptrace][..], &[chdir, sendfile, fsync][..], &[ptrace, fork, execve][..]),
         (&[fork, execve], &[wait4, execve], &[chdir]),
         (&[Sysno::connect, Sysno::setsid], &[Sysno::connect, Sysno::setsid], &[Sysno::listen, fork]),
         (&[sendfile], &[sendfile], &[chdir]),
+        (&[Sysno::listen, Sysno::socket], &[sendfile], &[chdir]),
     ] {
         let seen = Vec::from_iter(seen.iter().map(|name| Observed { call: call(*name), count: 1 }));
         let patch = patch_with_sets(&parse("").unwrap(), &seen, &Sets::builtin());
@@ -98,6 +102,17 @@ fn a_harmless_call_brings_its_family_and_a_dangerous_one_nothing() {
         let allows = |name: &Sysno| matches!(learned.seccomp.judge(&call(*name)), Verdict::Allowed(_));
         assert!(allowed.iter().all(allows) && !refused.iter().any(allows), "{patch}");
     }
+}
+
+#[test]
+fn a_learned_profile_covers_its_listed_programs_and_the_fallback_of_io_uring() {
+    let (more, call) = ("root.programs = ['/bin/helper']", |name: Sysno| Call::new(name.id() as u32, [0; 6]));
+    let seen = [Observed { call: call(Sysno::io_uring_setup), count: 1 }];
+    let patch = patch_with_sets(&parse(more).unwrap(), &seen, &Sets::builtin());
+    let learned = Policy::parse("app.toml", &(text(more) + &patch), &Sets::builtin()).unwrap();
+    let allows = |name: Sysno| matches!(learned.seccomp.judge(&call(name)), Verdict::Allowed(_));
+    assert!([Sysno::fork, Sysno::execve, Sysno::wait4].into_iter().all(allows), "{patch}");
+    assert!(patch.contains(r#"["io_uring_setup", "io_setup"]"#), "{patch}");
 }
 
 #[test]
