@@ -46,6 +46,8 @@ struct Entry {
     of: String,
     uid: u32,
     opening: Opening,
+    /// A deployed service does not reach a cloud's metadata. Released profiles keep that right.
+    is_deployed: bool,
 }
 
 impl Filter {
@@ -94,7 +96,14 @@ fn entries_of(policy: &Policy) -> Vec<Entry> {
         .chain(public_udp.into_iter().map(Opening::PublicUdp))
         .chain(outbound_tcp.then_some(Opening::OutboundTcp))
         .chain(outbound_udp.into_iter().map(Opening::OutboundUdp));
-    openings.map(|opening| Entry { of: policy.name.clone(), uid: policy.uid, opening }).collect()
+    openings
+        .map(|opening| Entry {
+            of: policy.name.clone(),
+            uid: policy.uid,
+            opening,
+            is_deployed: policy.is_deployed(),
+        })
+        .collect()
 }
 
 impl Firewall {
@@ -102,7 +111,12 @@ impl Firewall {
     pub fn raise(policies: &[Arc<Policy>]) -> Result<Self, FirewallError> {
         let firewall = Self::default();
         firewall.change(|Filter { entries, .. }| {
-            entries.extend(OWN.map(|(of, opening)| Entry { of: of.into(), uid: ROOT, opening }));
+            entries.extend(OWN.map(|(of, opening)| Entry {
+                of: of.into(),
+                uid: ROOT,
+                opening,
+                is_deployed: false,
+            }));
             entries.extend(policies.iter().flat_map(|policy| entries_of(policy)));
         })?;
         Ok(firewall)
@@ -136,7 +150,15 @@ impl Firewall {
         self.change(|Filter { entries, .. }| {
             entries.retain(|entry| !matches!(entry.opening, Opening::Wireguard(_)));
             // This rule goes first, because most packets are WireGuard's.
-            entries.insert(0, Entry { of: "WireGuard".into(), uid: ROOT, opening: Opening::Wireguard(port) });
+            entries.insert(
+                0,
+                Entry {
+                    of: "WireGuard".into(),
+                    uid: ROOT,
+                    opening: Opening::Wireguard(port),
+                    is_deployed: false,
+                },
+            );
         })
     }
 
@@ -187,7 +209,10 @@ impl Firewall {
             return Ok(());
         }
         let openings: Vec<_> = next.entries.iter().map(|entry| (entry.uid, entry.opening)).collect();
-        orama_firewall::apply_closed(INTERFACE, &openings, &next.limits, &next.closed)
+        let fenced = Vec::from_iter(BTreeSet::from_iter(
+            next.entries.iter().filter(|it| it.is_deployed).map(|it| it.uid),
+        ));
+        orama_firewall::apply_fenced(INTERFACE, &openings, &next.limits, &next.closed, &fenced)
             .map_err(FirewallError)?;
         *current = next;
         Ok(())
@@ -246,7 +271,8 @@ mod tests {
         facts.statements().attach(root, Authority::Gateway);
         revisions::follow(facts, &registry.services, &shipped, root, MeshPeers(facts.clone()), PROFILE_TRIAL);
 
-        let own = Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1) };
+        let own =
+            Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1), is_deployed: false };
         let mut filter = Filter { entries: vec![own], ..Filter::default() };
         let mut has = |ports: &[u16]| {
             filter.follow(facts, |_| true);

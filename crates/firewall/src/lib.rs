@@ -60,6 +60,17 @@ pub fn apply_closed(
     limits: &[(Ipv4Addr, Limit)],
     closed: &[(Ipv4Addr, u16)],
 ) -> io::Result<()> {
+    apply_fenced(mesh, openings, limits, closed, &[])
+}
+
+/// As [`apply_closed`], and the outbound TCP of the `fenced` users excludes link-local addresses, except for DNS.
+pub fn apply_fenced(
+    mesh: &str,
+    openings: &[(u32, Opening)],
+    limits: &[(Ipv4Addr, Limit)],
+    closed: &[(Ipv4Addr, u16)],
+    fenced: &[u32],
+) -> io::Result<()> {
     use Match::{From, Interface, NoNewConnection, Protocol, To, ToAtLeast, User, UserOtherThan};
     let mut input = vec![vec![Interface(mesh)], vec![Interface("lo")]];
     let mut output = input.clone();
@@ -89,11 +100,19 @@ pub fn apply_closed(
         accepted.chain(rejected).map(move |(matches, verdict)| Rule { chain, matches, verdict })
     });
     let limits = limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit));
+    let fenced = fenced.iter().filter(|uid| openings.contains(&(**uid, Opening::OutboundTcp)));
+    let fences = fenced.flat_map(|uid| fencing(*uid));
     nftables::replace(
         &TABLE,
         &[Chain::Input, Chain::Output],
-        limits.chain(closing(mesh, closed)).chain(rules),
+        limits.chain(closing(mesh, closed)).chain(fences).chain(rules),
     )
+}
+
+fn fencing<'a>(uid: u32) -> [Rule<'a>; 2] {
+    let all = vec![Match::ToLinkLocal, TCP, Match::User(uid)];
+    [([&all[..], &[Match::To(53)]].concat(), Verdict::Accept), (all, Verdict::Reset)]
+        .map(|(matches, verdict)| Rule { chain: Chain::Output, matches, verdict })
 }
 
 fn closing<'a>(mesh: &'a str, closed: &[(Ipv4Addr, u16)]) -> Vec<Rule<'a>> {

@@ -48,6 +48,8 @@ pub enum Match<'a> {
     ArrivalGroup(u32),
     /// The destination is in the /24 network with these first octets.
     ToNetwork([u8; 3]),
+    /// The destination is in 169.254.0.0/16, where clouds serve their metadata.
+    ToLinkLocal,
     Protocol(u8),
     /// The source of a packet that comes in, the destination of one that goes out.
     Peer(Ipv4Addr),
@@ -183,6 +185,7 @@ impl Match<'_> {
             Self::ToNetwork(octets) if matches!(chain, Chain::ArpInput) => {
                 vec![payload(libc::NFT_PAYLOAD_NETWORK_HEADER, ARP_TARGET_AT, 3), is(&octets)]
             }
+            Self::ToLinkLocal => address_starts_with(DESTINATION_AT, &[169, 254]),
             Self::ToNetwork(octets) => address_starts_with(DESTINATION_AT, &octets),
             Self::Peer(address) => match chain {
                 Chain::ArpInput | Chain::Prerouting | Chain::Input => {

@@ -1,4 +1,4 @@
-//! Warns if a service that leaks sockets could use up the machine's local ports, after which not even the agent
+//! Warns if a service may use any port, or if one that leaks sockets could use up the machine's local ports, after which not even the agent
 //! can connect. No limit of open files stops a service that does so on purpose: a thread that waits in `poll`
 //! keeps its sockets after they are closed.
 
@@ -15,6 +15,20 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
     if !uses_ip(profile) {
         return;
+    }
+    // The gateway passes connections to every service.
+    let lists = [("tcp_bind", &policy.landlock.tcp_bind), ("tcp_connect", &policy.landlock.tcp_connect)];
+    let missing = Vec::from_iter(lists.iter().filter(|(_, list)| list.is_none()).map(|(key, _)| *key));
+    if !missing.is_empty() && policy.name != "gateway" {
+        let keys = missing.join(" and ");
+        let message =
+            format!("no {keys}: it can reach other services' ports, or take one while its service restarts");
+        list.warn(
+            "any-port",
+            raw.name.span(),
+            message,
+            format!("list its ports as {keys} in [landlock]; a list may be empty"),
+        );
     }
     let files = policy.limits.iter().find_map(|limit| match limit {
         Rlimit::Nofile(files) => Some(*files),
