@@ -314,6 +314,10 @@ impl Child for Confined {
         }
     }
 
+    fn was_killed_for_the_node(&self) -> bool {
+        read(self.running.cgroup().path(), "memory.events").is_some_and(|text| was_killed_below_limit(&text))
+    }
+
     fn broken_promise(&self) -> Option<&str> {
         self.kernel_lacks.as_deref()
     }
@@ -339,6 +343,11 @@ fn counter(text: &str, name: &str) -> u64 {
     line.and_then(|number| number.trim().parse().ok()).unwrap_or(0)
 }
 
+/// In `memory.events`, `oom` counts only the times that the cgroup's own limit was the cause.
+fn was_killed_below_limit(events: &str) -> bool {
+    counter(events, "oom_kill") > 0 && counter(events, "oom") == 0
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -361,6 +370,7 @@ mod tests {
     fn counters_of_control_files() {
         let text = "low 0\nhigh 2\nmax 17\noom 3\noom_kill 1\noom_group_kill 9\n";
         assert_eq!((counter(text, "oom_kill"), counter(text, "max"), counter(text, "oo")), (1, 17, 0));
+        assert!(!was_killed_below_limit(text) && was_killed_below_limit(&text.replace("oom 3", "oom 0")));
         assert_eq!(counter("", "max"), 0);
     }
 }

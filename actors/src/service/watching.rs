@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use actix::{ActorFutureExt, AsyncContext, Context, WrapFuture};
+use nix::sys::signal::Signal;
 
 use super::machine::{Event, Phase};
 use super::notify::{Ear, Said};
@@ -186,6 +187,9 @@ impl ServiceActor {
     fn ending(&self, run: &Run, exit: Exit, last_words: &str) -> String {
         let kill = self.links.facts.refusals().last_kill(&self.plan.name);
         // A memory quota in the settings replaces the profile's limit, so the latter must not be quoted.
+        if exit == Exit::Signal(Signal::SIGKILL as i32) && run.child.was_killed_for_the_node() {
+            return "killed below its own limit, since the node had no memory left; move a service to another node".into();
+        }
         let settings = self.links.facts.settings();
         let has_quota = settings.quotas.0.get(&self.plan.name).is_some_and(|quota| quota.memory.is_some());
         let memory_bytes = self.plan.limits.memory_bytes.filter(|_| !has_quota);

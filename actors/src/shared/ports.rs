@@ -148,6 +148,10 @@ pub trait Child: Send + Sync {
     fn broken_promise(&self) -> Option<&str> {
         None
     }
+    /// Returns whether the OOM killer has killed one of its processes although it never reached its own limit.
+    fn was_killed_for_the_node(&self) -> bool {
+        false
+    }
     /// Called when the service becomes ready for the first time in this run. It may block.
     fn became_ready(&self) {}
     /// Returns the datagram socket on which the service reports readiness, or `None` if its profile does not

@@ -52,6 +52,8 @@ pub struct Prepared {
     files: Vec<(PathBuf, Zeroizing<String>)>,
     pub(crate) work_dir: CString,
     pub(crate) umask: u32,
+    /// The kernel kills it before any other service when the node has no memory left.
+    pub(crate) is_killed_first: bool,
     pub(crate) hostname: Option<CString>,
     pub(crate) namespaces: Namespaces,
     pub(crate) rlimits: Vec<(u32, libc::rlimit64)>,
@@ -237,6 +239,7 @@ impl<'a> Preparation<'a> {
             files: self.files()?,
             work_dir: c_string("the working directory", self.working_directory().as_os_str().as_bytes())?,
             umask: policy.own_root().map_or(DEFAULT_UMASK, |root| root.umask),
+            is_killed_first: policy.is_deployed(),
             hostname: match policy.namespaces.uts {
                 true => Some(c_string("the host name", policy.hostname.as_bytes())?),
                 false => None,

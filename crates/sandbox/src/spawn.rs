@@ -144,7 +144,14 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
     });
     let running = Running { pid, pidfd, cgroup: prepared.cgroup.clone(), listener, notify };
     match report.errno.load(Ordering::Acquire) {
-        0 => Ok(running),
+        0 => {
+            // The child could not do this while it shared our memory. One process suffices, since the kernel kills the
+            // whole cgroup. The write fails only if the process has ended, or without root.
+            if prepared.is_killed_first {
+                let _best_effort = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
+            }
+            Ok(running)
+        }
         errno => {
             // It has ended: reap it. Its exit status says no more than the report.
             let _status = running.wait_blocking();
