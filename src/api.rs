@@ -199,7 +199,11 @@ fn routes(config: &mut web::ServiceConfig, node: NodeContext, sources: Sources) 
         .service(resource(AGENT_COMPARE_PATH, Method::POST, replicas::compare))
         .service(web::resource("/v1/agent/peers").route(delta).put(list::whole).app_data(list))
         .service(resource(AGENT_MOVE_PATH, Method::POST, moves::step).app_data(piece.clone()))
-        .service(resource(AGENT_IMAGE_PATH, Method::PUT, image::receive).app_data(piece.clone()))
+        .service(
+            resource(AGENT_IMAGE_PATH, Method::PUT, image::receive)
+                .get(image::export)
+                .app_data(piece.clone()),
+        )
         .service(resource(AGENT_FILES_PATH, Method::POST, files::files).app_data(piece))
         .service(resource(DISMISSAL_PATH, Method::POST, peers::dismissal))
         .service(resource("/v1/agent/endpoints", Method::PUT, peers::endpoints))

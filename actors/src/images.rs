@@ -19,8 +19,8 @@ use orama_protocol::routes::IMAGE_FILES;
 
 use self::disk::Disk;
 use self::plan::{Need, Plan};
-pub use self::requests::receive;
 pub(crate) use self::requests::routes;
+pub use self::requests::{export, receive};
 use crate::facts::Facts;
 use crate::facts::images::{ImageState, Installed};
 use crate::peers::{self, RoundRobin};

@@ -1,10 +1,18 @@
-//! `PUT /v1/agent/image`: one pack of the files of an image that is about to be deployed.
+//! `/v1/agent/image`: `PUT` takes one pack of the files of an image that is about to be deployed, and `GET` streams an
+//! image for a backup.
 
 use actix_web::{HttpResponse, web};
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::images::ImageQuery;
 
 use super::{NodeContext, refuse};
+
+pub async fn export(node: web::Data<NodeContext>, query: web::Query<ImageQuery>) -> HttpResponse {
+    match orama_actors::images::export(&node.registry.facts, &node.volume_root, &query) {
+        Ok(frames) => HttpResponse::Ok().streaming(frames),
+        Err(error) => refuse(ErrorCode::NotFound, error.to_string()),
+    }
+}
 
 pub async fn receive(
     node: web::Data<NodeContext>,

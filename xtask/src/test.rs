@@ -77,7 +77,7 @@ fn budget(text: &str) -> Result<Duration, &'static str> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tier {
-    /// rustfmt, clippy, gofmt, go vet and flake8; with --full also cargo-semver-checks.
+    /// rustfmt, clippy, gofmt, go vet, flake8 and ShellCheck; with --full also cargo-semver-checks.
     Style,
     /// Unit, property and model tests, layering and the manual.
     Unit,

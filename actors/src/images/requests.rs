@@ -1,4 +1,4 @@
-//! Takes the files of an image from the gateway, and sends them to peers. No request changes what a service runs: only the
+//! Takes the files of an image from the gateway, and sends them to peers and backups. No request changes what a service runs: only the
 //! owner's settings do.
 
 use std::io;
@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
+use futures_util::stream::{Stream, try_unfold};
+use orama_container::Export;
 use orama_protocol::images::{ImageProgress, ImageQuery, WANTED_MAX, Wanted};
 use orama_protocol::routes::IMAGE_FILES;
 
 use super::disk::Disk;
-use super::{PUBLISHER, plan};
+use super::{Key, PUBLISHER, plan};
 use crate::facts::Facts;
 use crate::facts::images::ImageState;
 
@@ -24,6 +26,33 @@ fn is_service_name(name: &str) -> bool {
         && name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'))
 }
 
+fn named(query: &ImageQuery) -> io::Result<Key> {
+    let image = query.image.parse().ok().filter(|_| is_service_name(&query.service));
+    let malformed =
+        || io::Error::new(io::ErrorKind::InvalidInput, "the service's or the image's name is malformed");
+    Ok((query.service.clone(), image.ok_or_else(malformed)?))
+}
+
+/// Returns the frames of an installed image. The stream ends with an error if a file is damaged, or the node stops.
+pub fn export(
+    facts: &Facts,
+    volume_root: &Path,
+    query: &ImageQuery,
+) -> io::Result<impl Stream<Item = io::Result<web::Bytes>> + use<>> {
+    let (disk, key) = (Disk::new(facts, volume_root), named(query)?);
+    if !disk.has_root(&key) {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "this node does not have that image"));
+    }
+    let export = Export::new(disk.store(&key.0), key.1);
+    Ok(try_unfold((export, facts.clone()), async |(mut export, facts)| {
+        facts.check_running()?;
+        let read = orama_runtime::blocking(move || (export.next_frame(), export)).await;
+        let (frame, export) = read.map_err(io::Error::other)?;
+        let frame = frame.inspect_err(|error| tracing::warn!("cannot export an image: {error}"))?;
+        Ok(frame.map(|frame| (frame.into(), (export, facts))))
+    }))
+}
+
 /// Stores a pack, which may be empty, and says what the image still lacks. The loop then asks the peers for that too,
 /// and installs the image.
 pub async fn receive(
@@ -32,11 +61,8 @@ pub async fn receive(
     query: &ImageQuery,
     pack: web::Bytes,
 ) -> io::Result<ImageProgress> {
-    let image = query.image.parse().ok().filter(|_| is_service_name(&query.service));
-    let image = image.ok_or_else(|| {
-        io::Error::new(io::ErrorKind::InvalidInput, "the service's or the image's name is malformed")
-    })?;
-    let (disk, key, cursor) = (Disk::new(facts, volume_root), (query.service.clone(), image), query.cursor);
+    let (disk, key, cursor) = (Disk::new(facts, volume_root), named(query)?, query.cursor);
+    let image = key.1;
     let mut progress = ImageProgress::default();
     progress.cursor = cursor;
     let Ok(turn) = tokio::time::timeout(TURN_LIMIT, disk.turn()).await else { return Ok(progress) };

@@ -29,7 +29,7 @@ impl Node {
             let sent = std::mem::take(&mut pack).into();
             let progress =
                 crate::images::receive(self.facts(), self.volume.path(), &query, sent).await.unwrap();
-            (query.cursor, pack) = (progress.cursor, image.send(&progress.wanted).unwrap());
+            (query.cursor, pack) = (progress.cursor, image.files().send(&progress.wanted).unwrap());
             progress.installed
         })
         .await;

@@ -9,6 +9,7 @@ use std::path::Path;
 use orama_config::grant::{Credentials, Entitlement};
 use orama_config::settings::Document;
 use orama_config::settings::credentials::{INHERITED, Values};
+use orama_config::settings::extension::Parts;
 use orama_policy::{Common, OtherNode, Policy};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotation::Rotation;
@@ -65,7 +66,9 @@ pub(crate) fn rotation(facts: &Facts) -> Option<Rotation> {
 
 /// Returns the kind of a statement that precedes this rotation but has not reached this node yet, if any.
 pub(crate) fn awaited<'a>(facts: &Facts, rotation: &'a Rotation) -> Option<&'a String> {
-    let held = |kind: &str| facts.statements().statement(kind).map_or(0, |held| held.sequence);
+    // A deployer chooses its own number, so only the owner's counts.
+    let held =
+        |kind: &str| facts.statements().statement(kind).map_or(0, |held| Parts::of(&held).base.sequence);
     rotation.after.iter().find_map(|(kind, sequence)| (held(kind) < *sequence).then_some(kind))
 }
 

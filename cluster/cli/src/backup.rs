@@ -4,6 +4,7 @@
 mod commands;
 mod create;
 mod declarations;
+mod images;
 mod key;
 mod last;
 mod lineage;

@@ -163,7 +163,7 @@ pub fn sequence(state: &ClusterStatements) -> u64 {
 fn verified(state: &ClusterStatements, statement: &OwnerStatement) -> Result<Document, Failure> {
     statement::authority(state)?.verify(statement).map_err(|refusal| {
         Failure::new(Exit::Failed, format!("cannot use revision {}: {refusal}", statement.sequence))
-            .next("apply a whole file of your own, and check the gateway")
+            .next("check the gateway, or use another one")
     })?;
     Document::of(statement).map_err(|error| Failure::because(Exit::Failed, &error))
 }
@@ -173,9 +173,11 @@ pub fn signed(state: &ClusterStatements) -> Result<Document, Failure> {
     state.latest(Document::KIND).map_or_else(|| Ok(Document::default()), |latest| verified(state, latest))
 }
 
-/// The settings that a file of this scope changes.
+/// The settings that a file of this scope changes. A whole file may replace settings that the owner has not signed,
+/// unless it would keep some of their tables.
 fn base(state: &ClusterStatements, scope: &Scope) -> Result<Document, Failure> {
-    if *scope == Scope::Cluster { document(state) } else { signed(state) }
+    let stored = document(state)?;
+    if *scope == Scope::Cluster && !stored.has_tables_of_commands() { Ok(stored) } else { signed(state) }
 }
 
 pub fn nodes(gateway: &Gateway) -> Result<FleetReport, Failure> {

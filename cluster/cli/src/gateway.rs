@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use orama_config::settings::deployers::Key;
 use orama_protocol::backup::{BACKUP_PATH, DUMP_LIMIT_BYTES};
 use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::gateway::CLUSTER_PATH;
@@ -60,6 +61,8 @@ pub enum Trust {
 pub struct Gateway {
     client: Client,
     key: Option<Redacted>,
+    /// The deployer's key that was given as the credential. `key` is then only its token.
+    deployer: Option<Arc<Key>>,
     /// SHA-256 of the certificate, if the cluster is self-hosted.
     pin: Option<[u8; 32]>,
     cluster: String,
@@ -95,7 +98,10 @@ impl Gateway {
             config().tls_config(tls).max_idle_age(IDLE_LIMIT).timeout_global(Some(CALL_TIMEOUT)).build(),
         );
         let client = Client { patience: Some(PATIENCE), ..Client::new(agent, base, Some(route)) };
-        Ok(Self { client, key, pin, cluster, ambiguity: None })
+        let damaged = |why| Failure::new(Exit::Usage, why).next("copy its file again");
+        let deployer = key.as_ref().map_or(Ok(None), Key::parse).map_err(damaged)?.map(Arc::new);
+        let key = deployer.as_deref().map(Key::token).or(key);
+        Ok(Self { client, key, deployer, pin, cluster, ambiguity: None })
     }
 
     /// A copy that repeats each request for this long. A loop with a deadline of its own gives zero.
@@ -144,6 +150,10 @@ impl Gateway {
     /// Whether any request of this command has got through.
     pub fn was_reached(&self) -> bool {
         self.client.has_reached.load(Ordering::Relaxed)
+    }
+
+    pub fn deployer(&self) -> Option<&Key> {
+        self.deployer.as_deref()
     }
 
     pub fn has_key(&self) -> bool {

@@ -6,10 +6,11 @@ mod aside;
 mod credential;
 mod declare;
 mod deploy;
+mod deployer;
 mod home;
 mod inspect;
 mod ports;
-mod upload;
+pub mod upload;
 mod versions;
 
 use std::cell::OnceCell;
@@ -87,6 +88,9 @@ pub enum ServiceCommand {
     /// Deploys an earlier version of a service again. Its data and its profile stay as they are.
     #[command(after_help = EXIT_CODES)]
     Rollback(versions::RollbackArgs),
+    /// Manages the keys with which CI deploys one service, and changes nothing else.
+    #[command(subcommand)]
+    Deployer(deployer::DeployerCommand),
     /// Rolls out a revised profile, one node at a time. Only that service restarts, and a node reverts if it fails.
     #[command(after_help = EXIT_CODES)]
     Apply {
@@ -202,6 +206,7 @@ pub fn run(command: ServiceCommand, connection: &Connection, output: &Output) ->
         ServiceCommand::Remove(args) => declare::remove(&args, connection.with_key()?, output),
         ServiceCommand::History { service } => versions::list(&connection.with_key()?, &service, output),
         ServiceCommand::Rollback(args) => versions::roll_back(&args, connection.with_key()?, output),
+        ServiceCommand::Deployer(command) => deployer::run(&command, connection.with_key()?, output),
         ServiceCommand::Apply { file, mode, rollout } => {
             let (profile, cluster) = (ProfileFile::read(&file)?, changing(&rollout)?);
             let edit = cluster.revision(&profile, mode.map(Mode::from))?;
@@ -298,7 +303,7 @@ impl Cluster {
     fn open(
         connection: &Connection,
         nodes: &Nodes,
-        read: fn(&Gateway) -> Result<ClusterStatements, Failure>,
+        read: impl FnOnce(&Gateway) -> Result<ClusterStatements, Failure>,
     ) -> Result<Self, Failure> {
         let gateway = connection.with_key()?;
         let state = read(&gateway)?;

@@ -12,6 +12,7 @@ mod certificate;
 mod cluster;
 mod connect;
 mod degraded;
+mod deployer;
 mod description;
 mod diagnosis;
 mod dismissal;

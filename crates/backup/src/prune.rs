@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 
 use orama_protocol::backup::Part;
+use orama_protocol::images::IMAGE_FORMAT;
 use orama_wallet::owner::Owner;
 
 use crate::manifest::{Backup, Catalog, Manifest, read_names};
@@ -44,7 +45,8 @@ impl Ranking {
         let mut rank = self.backups;
         self.backups += 1;
         let counts = if manifest.missing().next().is_none() { &[false, true][..] } else { &[false] };
-        for part in &manifest.parts {
+        // Each image has a name of its own, and would keep its last backup for ever.
+        for part in manifest.parts.iter().filter(|part| part.format != IMAGE_FORMAT) {
             for only_complete in counts {
                 let folders = self.copies.entry((part.name.clone(), *only_complete)).or_default();
                 if folders.insert(manifest.folder_of(&part.name).into()) {

@@ -60,6 +60,17 @@ fn backups_without_a_service_do_not_displace_the_last_one_that_has_it() {
 }
 
 #[test]
+fn a_backup_expires_although_no_later_one_has_its_image() {
+    let (store, cluster) = (Memory::default(), Cluster::new(1, 1));
+    let [old, _] = [(3, "image-a"), (2, "image-b")].map(|(days, image)| {
+        let mut writer = cluster.writer(&store, days_ago(days));
+        writer.part(image, IMAGE_FORMAT, &b"files"[..]).unwrap();
+        writer.finish().unwrap().id
+    });
+    assert_eq!(run(&store, &cluster, ONE).unwrap().backups, [old]);
+}
+
+#[test]
 fn an_emptied_list_of_references_deletes_no_content() {
     let (store, cluster) = (Memory::default(), Cluster::new(1, 1));
     let id = cluster.back_up(&store, days_ago(1), b"rows", &["a"]).unwrap().id;

@@ -6,6 +6,7 @@ use std::io::{Error, Read, Result};
 use orama_config::statement;
 use orama_protocol::Redacted;
 use orama_protocol::backup::{BackupKey, Part, Summary};
+use orama_protocol::images::IMAGE_FORMAT;
 use orama_protocol::statement::OwnerStatement;
 use orama_wallet::owner::Owner;
 use orama_wallet::{Address, SecretKey};
@@ -188,9 +189,10 @@ impl<'a> Writer<'a> {
         self.reusable.remove(name).filter(fits).map(|found| found.add_to(&mut self.manifest)).is_some()
     }
 
-    /// By the name of each part so far, when the backup that exported it began, in seconds since the epoch.
+    /// By the name of each part so far that is not an image, when the backup that exported it began, in seconds since the epoch.
     pub fn part_times(&self) -> BTreeMap<String, i64> {
-        self.manifest.parts.iter().map(|part| (part.name.clone(), self.manifest.part_time(part))).collect()
+        let parts = self.manifest.parts.iter().filter(|part| part.format != IMAGE_FORMAT);
+        parts.map(|part| (part.name.clone(), self.manifest.part_time(part))).collect()
     }
 
     /// How many parts are stored.

@@ -5,8 +5,10 @@
 pub mod backup;
 pub mod credentials;
 pub mod declarations;
+pub mod deployers;
 pub mod deployments;
 mod document;
+pub mod extension;
 pub mod homes;
 mod loki;
 mod machine;

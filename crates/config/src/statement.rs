@@ -9,6 +9,8 @@ use orama_protocol::statement::{
 use orama_wallet::owner::{self, Owner, OwnerError};
 use orama_wallet::{Address, VerifyError};
 
+use crate::settings::extension::Parts;
+
 /// Most signatures in a statement: each costs its reader a key recovery.
 const SIGNATURES_MAX: usize = 16;
 /// Highest sequence number that is believed without a signature. A false claim can skip numbers, but not use them up.
@@ -121,17 +123,19 @@ impl Authority {
         if statement.kind == owner::KIND {
             return self.successor(statement).map(drop);
         }
+        let parts = Parts::of(statement);
         let owner = match self {
             Self::Owner { owner, .. } => owner,
-            Self::Gateway => return Ok(()),
+            Self::Gateway => return parts.verify(statement.sequence),
             Self::Nobody => return Err(Refusal::NoOwner),
         };
-        let verified = owner.verify(&statement.text(), &statement.signatures.join(owner::SEPARATOR));
+        let verified = owner.verify(&parts.base.text(), &statement.signatures.join(owner::SEPARATOR));
         verified.map_err(|error| match error {
             VerifyError::TooFew { found, needed } => Refusal::TooFewSignatures { found, needed },
             VerifyError::Twice(wallet) => Refusal::SignedTwice(wallet),
             _ => Refusal::ForeignSignature,
-        })
+        })?;
+        parts.verify(statement.sequence)
     }
 
     /// The owner that a statement of successions names, if that is the current one or follows from it.
@@ -182,7 +186,8 @@ impl Authority {
             // The same successions with other signatures: a fork has been refused above.
             Some(_) if statement.kind == owner::KIND => Ok(Taken::New),
             Some(before) if found == before.sequence => Err(Refusal::Fork(found)),
-            Some(_) | None => Ok(Taken::New),
+            Some(before) => Parts::of(statement).follows(&Parts::of(before)).map(|()| Taken::New),
+            None => Ok(Taken::New),
         }
     }
 

@@ -7,7 +7,7 @@ mod layers;
 
 use std::collections::HashMap;
 use std::fs::File;
-use std::io::{self, BufWriter, Read, Write as _};
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write as _};
 use std::path::Path;
 
 use orama_policy::Entrypoint;
@@ -16,7 +16,7 @@ use orama_protocol::images::Wanted;
 use self::archive::Archive;
 use self::layers::Flattened;
 use crate::pack::{self, Source};
-use crate::{Hash, Permit, Store, hash_blocks, invalid, manifest};
+use crate::{BYTES_MAX, ENTRIES_MAX, Hash, Permit, Store, hash_blocks, invalid, manifest};
 
 /// A flattened image.
 pub struct Image {
@@ -25,6 +25,11 @@ pub struct Image {
     hints: Hints,
     bytes: u64,
     entries: usize,
+    files: Files,
+}
+
+/// The objects of an image, in a temporary file.
+pub struct Files {
     contents: File,
     /// The offset and the size of each object in `contents`.
     objects: HashMap<Hash, (u64, u64)>,
@@ -53,6 +58,16 @@ struct Spool {
 }
 
 impl Spool {
+    fn new() -> io::Result<Self> {
+        let file = BufWriter::with_capacity(1 << 20, tempfile::tempfile().map_err(no_room)?);
+        Ok(Self { file, length: 0, objects: HashMap::new() })
+    }
+
+    fn finish(self) -> io::Result<Files> {
+        let contents = self.file.into_inner().map_err(|error| no_room(error.into_error()))?;
+        Ok(Files { contents, objects: self.objects })
+    }
+
     fn add(&mut self, content: impl Read) -> io::Result<(Hash, u64)> {
         let start = self.length;
         let object = hash_blocks(content, |block| {
@@ -69,6 +84,39 @@ fn no_room(error: io::Error) -> io::Error {
     io::Error::other(format!("cannot write to {}: {error}; set TMPDIR to another folder", folder.display()))
 }
 
+impl Files {
+    /// Reads the frames of an [`Export`](crate::Export) of that image, to their end.
+    pub fn of_export(input: impl Read, image: Hash) -> io::Result<Self> {
+        let (mut input, mut spool) = (BufReader::new(zstd::Decoder::new(input)?), Spool::new()?);
+        for count in 0.. {
+            if input.fill_buf()?.is_empty() {
+                break;
+            }
+            let mut size = [0; 8];
+            input.read_exact(&mut size)?;
+            let size = u64::from_le_bytes(size);
+            if count > ENTRIES_MAX
+                || spool.length.saturating_add(size) > BYTES_MAX + manifest::MANIFEST_BYTES_MAX
+            {
+                return Err(invalid("it is larger than any image"));
+            }
+            if spool.add((&mut input).take(size))?.1 != size {
+                return Err(invalid("it is truncated"));
+            }
+        }
+        if spool.objects.contains_key(&image) { spool.finish() } else { Err(invalid("it is another image")) }
+    }
+
+    /// Returns a pack with as much as fits of the wanted objects.
+    pub fn send(&self, wanted: &[Wanted]) -> io::Result<Vec<u8>> {
+        pack::write(wanted, |object| {
+            let lacking = || invalid(format!("the image has no file {object}"));
+            let (start, size) = *self.objects.get(object).ok_or_else(lacking)?;
+            Ok(Some(Source { file: self.contents.try_clone()?, start, size }))
+        })
+    }
+}
+
 impl Image {
     /// Reads a folder or an archive.
     pub fn open(path: &Path, progress: Progress<'_>) -> io::Result<Self> {
@@ -82,9 +130,7 @@ impl Image {
 
     fn flatten(archive: &Archive, progress: Progress<'_>) -> io::Result<Self> {
         let index::Listing { layers, entrypoint, mut hints } = index::read(archive)?;
-        let file = BufWriter::with_capacity(1 << 20, tempfile::tempfile().map_err(no_room)?);
-        let (mut spool, mut tree) =
-            (Spool { file, length: 0, objects: HashMap::new() }, Flattened::default());
+        let (mut spool, mut tree) = (Spool::new()?, Flattened::default());
         for (number, layer) in (1..).zip(&layers) {
             progress(number, layers.len());
             let named = |error: io::Error| io::Error::new(error.kind(), format!("layer {number}: {error}"));
@@ -93,8 +139,7 @@ impl Image {
         hints.volumes = Vec::from_iter(hints.volumes.iter().filter_map(|path| tree.real_path(path)));
         let (entries, bytes) = tree.entries()?;
         let (id, _) = spool.add(&manifest::write(&entrypoint, &entries)?[..])?;
-        let contents = spool.file.into_inner().map_err(|error| no_room(error.into_error()))?;
-        Ok(Self { id, entrypoint, hints, bytes, entries: entries.len(), contents, objects: spool.objects })
+        Ok(Self { id, entrypoint, hints, bytes, entries: entries.len(), files: spool.finish()? })
     }
 
     /// Returns the SHA-256 of its manifest. It does not depend on the archive's format or on how layers divide the files.
@@ -115,20 +160,15 @@ impl Image {
         (self.bytes, self.entries)
     }
 
-    /// Returns a pack with as much as fits of the wanted objects.
-    pub fn send(&self, wanted: &[Wanted]) -> io::Result<Vec<u8>> {
-        pack::write(wanted, |object| {
-            let lacking = || invalid(format!("the image has no file {object}"));
-            let (start, size) = *self.objects.get(object).ok_or_else(lacking)?;
-            Ok(Some(Source { file: self.contents.try_clone()?, start, size }))
-        })
+    pub fn files(&self) -> &Files {
+        &self.files
     }
 
     /// Installs it in a store on this machine, as a node would.
     pub fn install(&self, store: &Store, permit: Permit<'_>) -> io::Result<()> {
         let mut needs = store.receive(&self.id, 0, &[], permit)?;
         while !needs.wanted.is_empty() {
-            needs = store.receive(&self.id, needs.cursor, &self.send(&needs.wanted)?, permit)?;
+            needs = store.receive(&self.id, needs.cursor, &self.files.send(&needs.wanted)?, permit)?;
         }
         store
             .install(&self.id, permit)?

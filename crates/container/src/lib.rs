@@ -2,9 +2,10 @@
 //!
 //! The CLI flattens an archive into a manifest and files (`import`). Each of them is an object that its SHA-256 names,
 //! and that of the manifest names the image. Objects travel in packs (`pack`) into a node's [`Store`], which builds and
-//! verifies the root (`tree`). A node parses no archive, and this crate opens no connection.
+//! verifies the root (`tree`), and gives an image to a backup (`export`). A node parses no archive, and this crate opens no connection.
 #![forbid(unsafe_code)]
 
+mod export;
 #[cfg(feature = "import")]
 mod import;
 mod manifest;
@@ -14,8 +15,9 @@ mod tree;
 
 use std::io::{self, Read};
 
+pub use export::Export;
 #[cfg(feature = "import")]
-pub use import::{Hints, Image, Progress};
+pub use import::{Files, Hints, Image, Progress};
 pub use orama_release::Hash;
 use sha2::{Digest as _, Sha256};
 pub use store::{Needs, Store};

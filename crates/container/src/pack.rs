@@ -11,7 +11,7 @@ use crate::{Hash, invalid};
 
 const HEAD_BYTES: usize = 32 + 3 * 8;
 /// zstd's fastest level that is not negative. Nodes compress on the processors of their services.
-const LEVEL: i32 = 1;
+pub(crate) const LEVEL: i32 = 1;
 
 pub(crate) struct Piece<'a> {
     pub object: Hash,

@@ -172,7 +172,8 @@ fn only_changed_files_travel_and_the_others_are_linked() {
     let ([old, new], (_one, first), (_other, second)) = (["old", "new"].map(application), store(), store());
     for (image, least, most) in [(&old, 2 * PACK_BYTES, 3 * PACK_BYTES), (&new, 1, 60_000), (&new, 0, 0)] {
         let id = image.id();
-        let sent = [transfer(&id, |it| image.send(it), &first), transfer(&id, |it| first.send(it), &second)];
+        let sent =
+            [transfer(&id, |it| image.files().send(it), &first), transfer(&id, |it| first.send(it), &second)];
         assert!(sent.iter().all(|sent| (least..=most).contains(sent)), "{sent:?}");
         assert!(second.install(&id, FREE).unwrap().is_some());
     }
@@ -228,10 +229,10 @@ fn a_store_takes_only_what_it_wants_and_only_if_it_is_right() {
     let ([ours, other], (_folder, store)) =
         (["ours", "other"].map(|it| image([Layer::at(1).file("a", it)])), store());
     let wanted = |hash: Hash| [Wanted::new(hash.to_string(), 0)];
-    store.receive(&ours.id(), 0, &other.send(&wanted(other.id())).unwrap(), FREE).unwrap();
+    store.receive(&ours.id(), 0, &other.files().send(&wanted(other.id())).unwrap(), FREE).unwrap();
     assert_eq!(store.send(&wanted(other.id())).unwrap(), b"");
-    let needs = store.receive(&ours.id(), 0, &ours.send(&wanted(ours.id())).unwrap(), FREE).unwrap();
-    let plain = zstd::bulk::decompress(&ours.send(&needs.wanted).unwrap(), PACK_BYTES).unwrap();
+    let needs = store.receive(&ours.id(), 0, &ours.files().send(&wanted(ours.id())).unwrap(), FREE).unwrap();
+    let plain = zstd::bulk::decompress(&ours.files().send(&needs.wanted).unwrap(), PACK_BYTES).unwrap();
     for at in 32..plain.len() {
         let mut changed = plain.clone();
         changed[at] ^= 0x80;
@@ -255,4 +256,31 @@ fn an_image_without_room_is_refused_before_its_files_travel() {
     };
     assert_eq!(image.install(&store, &permit).unwrap_err().kind(), io::ErrorKind::StorageFull);
     assert!(store.prune(&[image.id()].into(), FREE).unwrap() < 100_000 && asked.get() > image.size().0);
+}
+
+#[test]
+fn an_export_has_each_file_once_and_installs_elsewhere() {
+    let twins =
+        Layer::at(1).file("a", noise(7, PACK_BYTES)).file("b", noise(7, PACK_BYTES)).file("empty", "");
+    for (image, most_bytes) in [(application("page"), 3 * PACK_BYTES), (image([twins]), PACK_BYTES + 1000)] {
+        let ((_from, from), (_to, to), id) = (store(), store(), image.id());
+        image.install(&from, FREE).unwrap();
+        let export = || {
+            let mut export = Export::new(from.clone(), id);
+            std::iter::from_fn(|| export.next_frame().transpose()).collect::<io::Result<Vec<_>>>()
+        };
+        let bytes = export().unwrap().concat();
+        assert!(bytes.len() < most_bytes, "{}", bytes.len());
+        let files = Files::of_export(&bytes[..], id).unwrap();
+        transfer(&id, |wanted| files.send(wanted), &to);
+        assert!(to.install(&id, FREE).unwrap().is_some());
+        assert!(Files::of_export(&bytes[..bytes.len() - 1], id).is_err());
+        assert!(Files::of_export(&bytes[..], Hash::of(b"another")).is_err());
+
+        let file =
+            ["page", "a"].map(|name| from.root(&id).join(name)).into_iter().find(|it| it.exists()).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).unwrap();
+        fs::File::options().write(true).open(file).unwrap().write_all_at(b"????", 0).unwrap();
+        assert!(export().unwrap_err().to_string().contains("damaged"));
+    }
 }

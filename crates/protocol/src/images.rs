@@ -3,10 +3,19 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// `PUT` with an [`ImageQuery`] and a pack, which may be empty, returns [`ImageProgress`].
+/// `PUT` with an [`ImageQuery`] and a pack, which may be empty, returns [`ImageProgress`]. `GET` streams an installed
+/// image for a backup.
 pub const AGENT_IMAGE_PATH: &str = "/v1/agent/image";
 /// The same through the gateway, with `node_id` in the query.
 pub const NODE_IMAGE_PATH: &str = "/v1/node/image";
+
+/// The format of the part of a backup that holds an image.
+pub const IMAGE_FORMAT: &str = "image";
+
+/// Returns the name of the part that holds the image with this hash. Its content follows from that name.
+pub fn image_part(image: impl std::fmt::Display) -> String {
+    format!("image-{:.26}", image.to_string())
+}
 
 /// The most bytes in a pack before it is compressed.
 pub const PACK_BYTES: usize = 2 << 20;

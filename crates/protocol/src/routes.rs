@@ -237,6 +237,7 @@ pub const ALL: &[Route] = {
             .changes("returns the key to the wallet, if too few guardians stay"),
         agent("POST", AGENT_FILES_PATH, Gateway).changes("reads or replaces a service's data folder"),
         agent("POST", AGENT_MOVE_PATH, Gateway).changes("reads a service's data folder, or stages another"),
+        agent("GET", AGENT_IMAGE_PATH, Gateway),
         agent("PUT", AGENT_IMAGE_PATH, Gateway)
             .changes("stores an image, which runs only once the settings name it"),
         agent("POST", WITNESS_PATH, Gateway).changes("extends the audit log's recorded head"),

@@ -1,4 +1,5 @@
-//! docs/operate/deploy.md: two images that no release has. `page` runs on every node, and gets a good and a bad version.
+//! docs/operate/deploy.md: two images that no release has. `page` runs on every node, and gets good, bad and interrupted
+//! versions, from the owner and from a deployer.
 //! `shop` is nginx with a volume. While a client writes to it, it outlasts new versions, a join, a move, a power cut and an
 //! update, and then the death and the leave of nodes, its removal and a total loss.
 
@@ -48,13 +49,17 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     owned.lead_through(0..3);
     owned.wait_healthy(3);
     a_bad_version_stops_at_one_node(&mut owned);
+    one_whole_version_outlasts_interruptions(&mut owned);
+    a_key_deploys_its_service_and_nothing_else(&owned);
     let moved = change(&owned, &["move", SHOP, "--to", NODES[2]]);
     change(
         &owned,
         &["set-aside", SHOP, "--node", NODES[0], "--delete", moved["copy"].as_str().expect("a copy")],
     );
     assert_eq!(version_of(&owned, SHOP), "two");
-    change(&owned, &["rollback", SHOP]);
+    // From here on, nodes that reboot, update or join get settings that a deployer has extended.
+    let key = add_deployer(&owned, SHOP);
+    owned.orama::<Value>(&["service", "rollback", SHOP, "--yes", "--api-key-file", &key]).or_fail();
     assert_eq!(version_of(&owned, SHOP), "one");
     writer.continues_after(&owned, "a move and a rollback");
     kit::update(&owned, &published, &SHIPPED);
@@ -84,12 +89,8 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     let listed = new.with_wallet(&["backup", "list", "--file", &backup]).or_fail();
     let cluster = listed["backups"][0]["cluster_id"].as_str().expect("an id");
     new.with_wallet(&["backup", "restore", "--yes", "--file", &backup, "--from-cluster", cluster]).or_fail();
-    new.wait("the next step", || {
-        let alarms = format!("{:?}", new.status(NODES[0]).or_fail().named_alarms);
-        if alarms.contains("run `orama deploy IMAGE --name shop`") { Ok(()) } else { Err(alarms) }
-    });
-    deploy_shop(&new, "four");
-    assert_has_its_document(&new, NODES[0], "four");
+    assert_has_its_document(&new, NODES[0], "one");
+    assert_eq!(version_of(&new, PAGE), "five");
 }
 
 fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
@@ -98,24 +99,43 @@ fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
     owned
 }
 
-fn connect(owned: &OwnedCluster, name: &str) -> (Process, Documents) {
+pub fn connect(owned: &OwnedCluster, name: &str) -> (Process, Documents) {
     let (orama, printed) = kit::connect(owned, &[name, "--listen", "0"]);
     (orama, Documents::plain(owned, kit::listen(&printed)))
 }
 
-/// Returns the command's answer, or all that it printed.
-fn deploy(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> Result<Value, String> {
+/// Saves the image, and returns the command that deploys it.
+fn save(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> [String; 7] {
     let folder = owned.fleet.folder();
     let top = Layer::at(1_700_000_000)
         .program("usr/local/bin/entry.sh", ENTRY_SCRIPT)
         .file("etc/nginx/nginx.conf", NGINX_CONF.replace("VERSION", &VERSION.to_string()))
         .file(&format!("srv/item-{VERSION}"), version);
     let layers = [Layer::at(0).tree(&folder.join("base")).finish(), top.finish()];
-    let [image, profile] = ["tar", "toml"].map(|kind| kit::path(folder, &format!("{name}.{kind}")));
+    let [image, profile] =
+        [format!("{name}-{version}.tar"), format!("{name}.toml")].map(|it| kit::path(folder, &it));
     fs::write(&image, archive(config, &layers)).or_fail();
-    let ended = owned.with_wallet(&["deploy", &image, "--name", name, "--profile", &profile, "--yes"]);
-    owned.told(&format!("{name} {version}: {ended:?}"));
+    ["deploy", &image, "--name", name, "--profile", &profile, "--yes"].map(str::to_owned)
+}
+
+fn words(command: &[String]) -> Vec<&str> {
+    command.iter().map(String::as_str).collect()
+}
+
+/// Runs the command with a deployer's key, or else the wallet. Returns its answer, or all that it printed.
+fn deploy(owned: &OwnedCluster, command: &[String], key: Option<&str>) -> Result<Value, String> {
+    let ended = match key {
+        Some(key) => owned.orama(&[&words(command)[..], &["--api-key-file", key]].concat()),
+        None => owned.with_wallet(&words(command)),
+    };
+    owned.told(&format!("{}: {ended:?}", command[1]));
     ended.map_err(|error| error.to_string())
+}
+
+fn add_deployer(owned: &OwnedCluster, name: &str) -> String {
+    let key = kit::path(owned.fleet.folder(), &format!("{name}.key"));
+    change(owned, &["deployer", "add", name, "ci", "--output", &key]);
+    key
 }
 
 fn deploy_shop(owned: &OwnedCluster, version: &str) -> Value {
@@ -123,15 +143,19 @@ fn deploy_shop(owned: &OwnedCluster, version: &str) -> Value {
         "Entrypoint": ["entry.sh"], "Cmd": ["nginx", "-e", "/dev/stderr", "-g", "daemon off;"], "StopSignal": "SIGQUIT",
         "ExposedPorts": { "80/tcp": {} }, "Volumes": { "/data": {} },
     });
-    deploy(owned, SHOP, &config, version).unwrap()
+    deploy(owned, &save(owned, SHOP, &config, version), None).unwrap()
 }
 
 fn deploy_page(owned: &OwnedCluster, folder: &str, version: &str) -> Result<Value, String> {
-    let config = json!({ "Cmd": ["busybox", "httpd", "-f", "-p", "8000", "-h", folder], "ExposedPorts": { "8000/tcp": {} } });
-    deploy(owned, PAGE, &config, version)
+    deploy(owned, &save_page(owned, folder, version), None)
 }
 
-fn version_of(owned: &OwnedCluster, name: &str) -> String {
+fn save_page(owned: &OwnedCluster, folder: &str, version: &str) -> [String; 7] {
+    let config = json!({ "Cmd": ["busybox", "httpd", "-f", "-p", "8000", "-h", folder], "ExposedPorts": { "8000/tcp": {} } });
+    save(owned, PAGE, &config, version)
+}
+
+pub fn version_of(owned: &OwnedCluster, name: &str) -> String {
     let (_orama, printed) = kit::connect(owned, &[name, "--listen", "0"]);
     owned.wait("the version", || {
         let mut curl = owned.fleet.network().command("/usr/bin/curl");
@@ -186,6 +210,77 @@ fn a_bad_version_stops_at_one_node(owned: &mut OwnedCluster) {
     assert_eq!(history["versions"].as_array().map(Vec::len), Some(2));
     assert_eq!(deploy_page(owned, "/srv", "two").unwrap()["sent_bytes"], 0);
     owned.wait_healthy(3);
+}
+
+/// Waits until `page` runs one of these versions on all three nodes, and no other.
+fn assert_settles_on(owned: &OwnedCluster, versions: &[&str]) {
+    owned.wait("one version", || {
+        let of = |node: &str| {
+            let mut curl = owned.fleet.network().command("/usr/bin/curl");
+            let (_orama, printed) = kit::connect(owned, &[PAGE, "--node", node, "--listen", "0"]);
+            kit::output(curl.args([
+                "-fsS",
+                "-m",
+                "30",
+                &format!("http://{}/item-{VERSION}", kit::listen(&printed)),
+            ]))
+        };
+        let found = NODES[..3].iter().map(|node| of(node)).collect::<Result<Vec<_>, _>>()?;
+        let is_settled = found.iter().all(|it| *it == found[0]) && versions.contains(&found[0].as_str());
+        if is_settled { Ok(()) } else { Err(format!("{found:?}")) }
+    });
+    owned.wait_healthy(3);
+}
+
+/// The command is killed, the node that tries the version loses power, and two commands run at once.
+fn one_whole_version_outlasts_interruptions(owned: &mut OwnedCluster) {
+    let three = save_page(owned, "/srv", "three");
+    owned.interrupt_with_wallet(&words(&three), |printed| {
+        printed.contains("node-10.0.0.2: trying the version")
+    });
+    let machine = owned.fleet.machine(1);
+    machine.power_cut().or_fail();
+    machine.power_on().or_fail();
+    crate::providers::unlock(owned, 1, NODES[1]);
+    assert_settles_on(owned, &["three"]);
+
+    let (owned, commands) = (&*owned, ["left", "right"].map(|version| save_page(owned, "/srv", version)));
+    let ended = std::thread::scope(|scope| {
+        commands
+            .each_ref()
+            .map(|it| scope.spawn(move || deploy(owned, it, None)))
+            .map(|it| it.join().unwrap())
+    });
+    assert!(ended.iter().any(Result::is_ok), "{ended:?}");
+    assert_settles_on(owned, &["left", "right"]);
+}
+
+fn a_key_deploys_its_service_and_nothing_else(owned: &OwnedCluster) {
+    let key = add_deployer(owned, PAGE);
+    let printed = deploy(owned, &save_page(owned, "/missing", "bad"), Some(&key)).unwrap_err();
+    assert!(printed.contains("can't change directory") && printed.contains("it is withdrawn"), "{printed}");
+    let five = save_page(owned, "/srv", "five");
+    assert_eq!(deploy(owned, &five, Some(&key)).unwrap()["nodes"], json!(NODES[..3]));
+    let looser = kit::path(owned.fleet.folder(), "looser.toml");
+    fs::write(
+        &looser,
+        fs::read_to_string(&five[5]).or_fail().replace("tcp_connect = []", "tcp_connect = [4001]"),
+    )
+    .or_fail();
+    for (command, why) in [
+        (&["deploy", &five[1], "--name", PAGE, "--profile", &looser][..], "neither its profile"),
+        (&["deploy", &five[1], "--name", SHOP], "cannot deploy shop"),
+        (&["service", "remove", PAGE, "--yes"], "may only deploy"),
+        (&["node", "logs", NODES[0], "--service", SHOP], "may only deploy"),
+        (&["node", "command", "reboot", NODES[0], "--yes"], "may only deploy"),
+        (&["operator", "key", "create", "mine", "--role", "read"], "may only deploy"),
+    ] {
+        let refused = owned.orama::<Value>(&[command, &["--api-key-file", &key]].concat()).unwrap_err();
+        assert!(refused.message().contains(why), "{refused}");
+    }
+    change(owned, &["deployer", "remove", PAGE, "ci"]);
+    assert!(deploy(owned, &five, Some(&key)).unwrap_err().contains("withdrawn"));
+    assert_settles_on(owned, &["five"]);
 }
 
 /// The disk of the home changes a file of each version, and loses power.

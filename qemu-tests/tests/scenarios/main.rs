@@ -8,6 +8,7 @@ mod clock;
 mod cluster_check;
 mod connect;
 mod deploy;
+mod deploy_django;
 mod disk_full;
 mod disks;
 mod early_guardian;

@@ -72,7 +72,7 @@ pub const PACKAGES: [(Need, &[&str]); 8] = [
             "python3-venv",     // other wallets, which crates/wallet is tested against
         ],
     ),
-    (Need::Linters, &["flake8", "mypy"]),
+    (Need::Linters, &["flake8", "mypy", "shellcheck"]),
     // What ours is measured against: sandboxes, updates, and a Debian.
     (Need::Bench, &["bsdiff", "bubblewrap", "crun", "runc", "wrk", "zstd"]),
 ];

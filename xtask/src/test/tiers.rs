@@ -31,7 +31,11 @@ const GUESTS: &str = "ORAMA_TEST_GUESTS";
 /// The modules that have Go source of ours outside a patch.
 const GO_MODULES: [&str; 2] = ["services/coredns", "services/olric"];
 /// The folders with Python source.
-const PYTHON_FOLDERS: [&str; 5] = ["actors", "cluster", "crates", "dist", "docs"];
+const PYTHON_FOLDERS: [&str; 6] =
+    ["actors", "cluster", "crates", "dist", "docs", "qemu-tests/tests/scenarios/deploy"];
+/// The entry scripts of the container images that tests build.
+const SCRIPTS: [&str; 2] =
+    ["cluster/cli/tests/host_policy_image/probe.sh", "qemu-tests/tests/scenarios/deploy/postgres.sh"];
 /// The Python that ships is also type-checked. The libraries that it imports are not installed here.
 const TYPED_PYTHON: &str = "dist/share/orama/examples/notes/root/app";
 /// The tests of these packages run programs of others, and cargo builds a package's programs only for its own tests.
@@ -270,7 +274,9 @@ fn flake8(workspace: &Workspace) -> Row {
         "--cache-dir=/dev/null",
     ]);
     types.current_dir(&workspace.root).arg(TYPED_PYTHON);
-    step("style", "flake8", [command, types], SHORTEST_LIMIT)
+    let mut scripts = Command::new("shellcheck");
+    scripts.current_dir(&workspace.root).args(SCRIPTS);
+    step("style", "flake8", [command, types, scripts], SHORTEST_LIMIT)
 }
 
 fn semver_checks(workspace: &Workspace) -> Row {

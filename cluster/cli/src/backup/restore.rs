@@ -13,14 +13,15 @@ use orama_protocol::backup::{
     RESTORE_PART_PATH, RESTORE_PATH, RESTORE_SWITCH_PATH, Restore, RestoreRequest, Restored, SwitchRequest,
     node_part, split_part, unplaced,
 };
+use orama_protocol::images::IMAGE_FORMAT;
 use orama_protocol::statement::OwnerStatement;
 use serde_json::json;
 
-use super::declarations;
 use super::read::Meter;
 use super::revisions::Former;
 use super::source::{ChoiceArgs, Chosen, is_cluster, unreadable};
 use super::takeover::{self, Inheritance, Stage};
+use super::{declarations, images};
 use crate::backup_client::{follow, refused, status};
 use crate::connection::Connection;
 use crate::consent::Consent;
@@ -261,14 +262,18 @@ impl RestoreArgs {
                 .next("name it, or a complete one from `orama backup list`"));
         }
         let wanted = |part: &&Part| match self.only.is_empty() {
-            true => from_other_cluster || part.name != REGISTRY_PART,
+            true => from_other_cluster || part.name != REGISTRY_PART && part.format != IMAGE_FORMAT,
             false => self.only.iter().any(|only| selects(only, &part.name)),
         };
         let parts = Vec::from_iter(manifest.parts.iter().filter(wanted).cloned());
+        if self.rehearse && !parts.is_empty() && parts.iter().all(|part| part.format == IMAGE_FORMAT) {
+            return Err(Failure::new(Exit::Usage, "cannot rehearse the restore of an image")
+                .next("use `orama backup verify`"));
+        }
         if parts.is_empty() {
             return Err(Failure::new(
                 Exit::Usage,
-                format!("{DOING} {}: it has only the registry", manifest.id),
+                format!("{DOING} {}: it has no data of services", manifest.id),
             )
             .next("add --only registry to replace it"));
         }
@@ -337,6 +342,7 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
         )));
     }
     let mut parts = args.parts(&chosen, from_other_cluster)?;
+    let images = Vec::from_iter(parts.extract_if(.., |part| part.format == IMAGE_FORMAT));
     let identity = chosen.identity()?;
     let registry = parts.iter().find(|part| from_other_cluster && part.name == REGISTRY_PART);
     let read = |part| takeover::parse(&chosen.read(&identity, part).map_err(unreadable(DOING))?);
@@ -354,7 +360,9 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     };
     let mut targets = args.targets(&parts, &inheritance, &gateway)?;
     let consequences = targets.iter().map(|part| consequence(part, from_other_cluster));
-    let consequences = Vec::from_iter(consequences.chain(inheritance.consequences()));
+    let of_images =
+        (!images.is_empty()).then(|| "deployed services that lack an image get the backup's".into());
+    let consequences = Vec::from_iter(consequences.chain(inheritance.consequences()).chain(of_images));
     if !args.rehearse {
         let is_older = |part: &&Part| chosen.backup.part_time(part) < chosen.backup.manifest.at;
         let older = parts.iter().filter(is_older).map(|part| {
@@ -380,7 +388,9 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     };
     let dump = (own_registry && !args.rehearse).then(|| chosen.read(&identity, &parts[0]));
     let dump = dump.transpose().map_err(unreadable(DOING))?;
-    let restored = if dump.map_or(Ok(false), |dump| restore_unsigned(&gateway, &dump))? {
+    let mut restored = if parts.is_empty() {
+        Restored::new()
+    } else if dump.map_or(Ok(false), |dump| restore_unsigned(&gateway, &dump))? {
         Restored::from([(REGISTRY_PART.into(), ON_HOLD.into())])
     } else {
         let stage = |stager: &mut Stager<'_>, target: &Part| {
@@ -417,6 +427,12 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
             false => staged.switch()?,
         }
     };
+    let only = Vec::from_iter(images.iter().map(|part| format!("--only {}", part.name))).join(" ");
+    let resumes = |failure: Failure| {
+        failure
+            .and_then(&format!("all else is restored; repeat the command with {only}, or use `orama deploy`"))
+    };
+    restored.extend(images::restore((&chosen, &identity), &images, &gateway, output).map_err(resumes)?);
     let mut lines = vec![format!("restored backup {} into {}", summary.id, gateway.cluster())];
     lines.extend(restored.iter().map(|(name, how)| text::printable(&format!("  {name}: {how}"), 500)));
     if from_other_cluster {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 
 use orama_backup::Backup;
 use orama_config::settings::declarations::Declaration;
+use orama_config::settings::deployments::Version;
+use orama_config::settings::extension::Parts;
 use orama_config::settings::services::{Resolved, Service};
 use orama_config::settings::{Document, Scope, Settings};
 use orama_policy::Policy;
@@ -27,6 +29,8 @@ pub struct Former {
     pub cluster: String,
     settings: Settings,
     pub declarations: BTreeMap<String, Declaration>,
+    /// The current version of each deployed service.
+    pub versions: BTreeMap<String, Version>,
 }
 
 pub struct Revision {
@@ -40,10 +44,14 @@ impl Former {
         let stored = setting(dump, &format!("statement:{}", Document::KIND))?;
         let statement = OwnerStatement { secret: None, ..serde_json::from_str(stored).ok()? };
         let owner = Owner::of(wallet, backup.manifest.successions.as_deref()).ok()?;
-        owner.verify_ever(&statement.text(), &statement.signatures.join(SEPARATOR)).ok()?;
+        let parts = Parts::of(&statement);
+        owner.verify_ever(&parts.base.text(), &statement.signatures.join(SEPARATOR)).ok()?;
+        parts.verify(statement.sequence).ok()?;
         let document = Document::of(&statement).ok()?;
         let declarations = document.declarations().unwrap_or_default();
-        Some(Self { settings: document.lenient().0, declarations, cluster: statement.cluster })
+        let deployed = document.deployments().unwrap_or_default().into_iter();
+        let versions = deployed.filter_map(|(name, mut all)| Some((name, all.pop()?))).collect();
+        Some(Self { settings: document.lenient().0, declarations, versions, cluster: statement.cluster })
     }
 
     /// Returns what applied to each service on its node in `homes`, or else to the whole cluster. It names the rest. A
@@ -154,8 +162,12 @@ mod tests {
         let (service, signers) = ("a".into(), vec![address.to_string()]);
         let release =
             ReleaseProfile { service, text: text.into(), signers, threshold: 1, ..Default::default() };
-        let former =
-            Former { cluster: "lost".into(), settings: Settings::default(), declarations: BTreeMap::new() };
+        let former = Former {
+            cluster: "lost".into(),
+            settings: Settings::default(),
+            declarations: BTreeMap::new(),
+            versions: BTreeMap::new(),
+        };
         let judge =
             |table: &Service, wallet| former.judge(table, &release, "new", wallet).map(|it| it.needs_signers);
 

@@ -1,12 +1,14 @@
 //! `orama config history` and `revert`. Nodes accept no old statement again, so a revert is signed as a new revision.
 
+use orama_config::settings::extension::Parts;
 use orama_config::settings::{Document, Scope, SettingsError};
+use orama_protocol::statement::Body as _;
 use orama_protocol::statement::{
     ClusterStatements, OwnerStatement, Revision, SETTINGS_HISTORY_PATH, SettingsHistory,
 };
 use serde_json::json;
 
-use super::{Part, Proposal, base, lines, sequence, verified};
+use super::{Part, Proposal, base, lines, verified};
 use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
@@ -25,12 +27,12 @@ fn revisions(gateway: &Gateway) -> Result<Vec<Revision>, Failure> {
     }
 }
 
-/// Without a number, the revision before the current one.
+/// Without a number, the revision before the owner's last one.
 pub fn find(gateway: &Gateway, number: Option<u64>) -> Result<OwnerStatement, Failure> {
     let mut newest_first = revisions(gateway)?.into_iter().rev().map(|revision| revision.statement);
     let (found, name) = match number {
         Some(number) => (newest_first.find(|it| it.sequence == number), format!("revision {number}")),
-        None => (newest_first.nth(1), "an earlier revision".into()),
+        None => (newest_first.filter(|it| !Parts::of(it).is_extended()).nth(1), "an earlier revision".into()),
     };
     found.ok_or_else(|| {
         Failure::new(Exit::NotFound, format!("cannot find {name} of the settings"))
@@ -94,7 +96,7 @@ fn find_or_none(
     number: Option<u64>,
     state: &ClusterStatements,
 ) -> Result<Document, Failure> {
-    match (number, sequence(state)) {
+    match (number, state.latest(Document::KIND).map_or(0, |it| Parts::of(it).base.sequence)) {
         (Some(0), _) | (None, 1) => Ok(Document::default()),
         _ => verified(state, &find(gateway, number)?),
     }

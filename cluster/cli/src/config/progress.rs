@@ -67,6 +67,16 @@ pub fn follow(gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result
 pub fn wait(
     gateway: &Gateway,
     revision: u64,
+    unfinished_nodes: impl FnMut(&ClusterStatements) -> Result<Vec<String>, Failure>,
+) -> Result<(), Failure> {
+    wait_while_kept(gateway, revision, |_| false, unfinished_nodes)
+}
+
+/// Like [`wait`], and it goes on after a later revision that `is_kept` accepts.
+pub fn wait_while_kept(
+    gateway: &Gateway,
+    revision: u64,
+    is_kept: impl Fn(&ClusterStatements) -> bool,
     mut unfinished_nodes: impl FnMut(&ClusterStatements) -> Result<Vec<String>, Failure>,
 ) -> Result<(), Failure> {
     let next_node = || Wait::up_to(NODE_LIMIT).every(PAUSE);
@@ -74,7 +84,7 @@ pub fn wait(
     loop {
         let read = gateway.poll(STATEMENTS_PATH);
         match read.and_then(|body| gateway::decode::<ClusterStatements>(STATEMENTS_PATH, &body)) {
-            Ok(state) if sequence(&state) > revision => {
+            Ok(state) if sequence(&state) > revision && !is_kept(&state) => {
                 return Err(unfinished("another revision has replaced them"));
             }
             Ok(state) => {

@@ -7,6 +7,7 @@ use std::fmt;
 use orama_backup::ClusterKeys;
 use orama_config::grant::{self, Applicant, Entitlement};
 use orama_config::settings::Document;
+use orama_config::settings::extension::Parts;
 use orama_config::statement::{Authority, body, draft};
 use orama_mesh::PrivateKey;
 use orama_protocol::Redacted;
@@ -206,7 +207,8 @@ impl Plan {
         let seen = self.members.iter().filter_map(|member| Some(member.grantee()?.issuer.to_string()));
         let earlier = [self.last.issuer.clone()].into_iter().chain(seen).chain(self.last.earlier.clone());
         let replaces = [self.state.certificate.clone()].into_iter().chain(self.last.replaces.clone());
-        let sequence = |kind: &str| Some((kind.to_owned(), self.statements.latest(kind)?.sequence));
+        let sequence =
+            |kind: &str| Some((kind.to_owned(), Parts::of(self.statements.latest(kind)?).base.sequence));
         let nodes = self.members.iter().map(|member| (member.node_id.clone(), member.wireguard.clone()));
         Rotation {
             epoch: self.epoch(),

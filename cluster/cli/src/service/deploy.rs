@@ -10,14 +10,14 @@ use orama_container::Image;
 use orama_policy::{Policy, State};
 
 use super::versions::{self, Deployment};
-use super::{Cluster, ProfileFile, Rollout, declare, invalid};
+use super::{Cluster, ProfileFile, Rollout, declare, deployer, invalid};
 use crate::config::{self, declarations, homes};
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::text::printable;
-use crate::{container, statement, suggest};
+use crate::{container, suggest};
 
 /// The sections of a profile's explanation that say what it grants.
 const GRANTS: [&str; 4] = ["Files", "Network", "Rights", "Limits"];
@@ -47,19 +47,31 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
     let DeployArgs { image, name, profile, mut rollout } = args;
     let (path, name) = (profile.unwrap_or_else(|| format!("{name}.toml").into()), &name);
     // A wrong key is reported before the image is read, and the settings are read after that long wait.
-    connection.with_key()?;
+    deployer::state(&connection.with_key()?, name)?;
     let image = container::read(&image, output)?;
-    let mut cluster = Cluster::open(connection, &rollout.nodes, statement::state_with_secrets)?;
+    let mut cluster = Cluster::open(connection, &rollout.nodes, |gateway| deployer::state(gateway, name))?;
     let current = config::signed(&cluster.state)?;
     let declared = declarations::of(&current)?.remove(name).map(|it| it.profile);
     let in_use = declared.map(|declared| current.service(&Scope::Cluster, name).profile.unwrap_or(declared));
     let file = profile_file(&path, name, in_use.as_deref(), &image, output)?;
-    let policy = file.parse(&declarations::release(&cluster.gateway, &cluster.state, &current)?)?;
-    check(&policy, name, &path, &image)?;
+    let checked = |cluster: &Cluster| {
+        let policy = file.parse(&declarations::release(&cluster.gateway, &cluster.state, &current)?)?;
+        check(&policy, name, &path, &image).map(|()| policy)
+    };
 
     let (wallet, mut consent) = (OnceCell::new(), Consent::GIVEN);
     rollout.approval.approve_by_default();
-    let after = if let Some(in_use) = in_use {
+    let after = if cluster.gateway.deployer().is_some() {
+        if in_use != Some(file.portable()?) || cluster.scope != Scope::Cluster {
+            let what = format!("cannot deploy {name}: a deployer changes neither its profile nor its nodes");
+            return Err(Failure::new(Exit::Unauthorized, what).next(format!(
+                "have the owner deploy {}, and leave out --node and --label",
+                path.display()
+            )));
+        }
+        current
+    } else if let Some(in_use) = in_use {
+        let policy = checked(&cluster)?;
         let scope = std::mem::replace(&mut cluster.scope, Scope::Cluster);
         cluster.selected = cluster.state.nodes.keys().cloned().collect();
         let mut after = current.clone();
@@ -69,6 +81,7 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
         }
         placed_again(after, &policy, &scope, &cluster)?
     } else {
+        let policy = checked(&cluster)?;
         output.progress(&format!("the profile of {name} grants this:"));
         let sections = orama_policy::explain(&policy).into_iter().filter(|it| GRANTS.contains(&it.title));
         sections
@@ -84,7 +97,7 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
     let label = image.hints().name.as_deref().unwrap_or_default();
     let Cluster { gateway, state, .. } = cluster;
     let deployment = Deployment { gateway, state, name, change: &rollout.change, wallet, output };
-    deployment.roll_out(after, (image.id(), label), Some(&image), consent)
+    deployment.roll_out(after, (image.id(), label), Some(image.files()), consent)
 }
 
 /// Writes the file unless it exists. A machine that lacks it gets the profile that the cluster has.

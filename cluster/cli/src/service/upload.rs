@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use orama_container::{Hash, Image};
+use orama_container::{Files, Hash};
 use orama_protocol::images::{ImageProgress, NODE_IMAGE_PATH};
 use orama_protocol::statement::ClusterStatements;
 
@@ -51,7 +51,7 @@ impl<'a> Target<'a> {
 pub fn spread(
     (gateway, state): (&Gateway, &ClusterStatements),
     (name, id): (&str, Hash),
-    files: Option<&Image>,
+    files: Option<&Files>,
     output: &Output,
 ) -> Result<u64, Failure> {
     let upload = Upload { gateway, name, id, output };
@@ -136,7 +136,7 @@ impl Upload<'_> {
     }
 
     /// Asks how far the node is, and sends it all that it wants of `files`.
-    fn advance(&self, target: &mut Target<'_>, files: Option<&Image>) -> Result<(), Failure> {
+    fn advance(&self, target: &mut Target<'_>, files: Option<&Files>) -> Result<(), Failure> {
         if !target.progress.installed {
             self.put(target, &[])?;
         }

@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use orama_config::settings::Document;
+use orama_config::settings::deployers::Key;
 use orama_config::settings::deployments::{Version, with_version};
-use orama_container::{Hash, Image};
+use orama_container::{Files, Hash};
 use orama_protocol::agent::ServiceState;
 use orama_protocol::profiles::{ProfileChange, ProfileInUse};
 use orama_protocol::statement::{Body as _, ClusterStatements, Delivery};
 use serde_json::json;
 
-use super::{invalid, upload};
+use super::{deployer, invalid, upload};
 use crate::config::services::holders;
 use crate::config::{self, ChangeArgs, Proposal, declarations, homes, progress};
 use crate::consent::Consent;
@@ -49,6 +50,11 @@ pub(super) struct Deployment<'a> {
     pub output: &'a Output,
 }
 
+enum Signer<'a> {
+    Owner(Box<Proposal>),
+    Deployer(&'a Key),
+}
+
 /// The node on which a version has failed, and why.
 struct Failed(String, String);
 
@@ -82,7 +88,7 @@ pub fn list(gateway: &Gateway, name: &str, output: &Output) -> Result<(), Failur
 }
 
 pub fn roll_back(args: &RollbackArgs, gateway: Gateway, output: &Output) -> Result<(), Failure> {
-    let (name, state) = (&args.service, statement::state_with_secrets(&gateway)?);
+    let (name, state) = (&args.service, deployer::state(&gateway, &args.service)?);
     let current = config::signed(&state)?;
     let versions = history(&current, name)?;
     let is_meant = |it: &&Version| {
@@ -110,27 +116,33 @@ impl Deployment<'_> {
         &self,
         mut after: Document,
         (image, label): (Hash, &str),
-        files: Option<&Image>,
+        files: Option<&Files>,
         consent: Consent,
     ) -> Result<(), Failure> {
         let Self { gateway, state, name, output, .. } = self;
         let (before, mut versions) = (config::signed(state)?, of(&after, name)?);
-        let (is_first, members) = (versions.is_empty(), config::members(&after, gateway)?);
-        after = after.with_members(members);
+        let earlier = versions.clone();
         if versions.last().is_none_or(|last| last.image != image) {
             versions = with_version(&versions, image, jiff::Timestamp::now().as_second(), label);
-            after = after.with_versions(name, &versions).map_err(invalid)?;
         }
-        let (number, is_new) =
-            (versions.last().map_or(0, |last| last.number), !before.changes(&after).is_empty());
-        let proposal = Proposal::new(gateway.clone(), state.clone(), after.clone(), output)?;
+        let signer = match gateway.deployer() {
+            Some(key) => Signer::Deployer(key),
+            None => {
+                let members = config::members(&after, gateway)?;
+                after = after.with_members(members).with_versions(name, &versions).map_err(invalid)?;
+                let proposal = Proposal::new(gateway.clone(), state.clone(), after.clone(), output)?;
+                proposal.confirm(if self.change.dry_run { Consent::GIVEN } else { consent }, output)?;
+                Signer::Owner(Box::new(proposal))
+            }
+        };
+        let number = versions.last().map_or(0, |last| last.number);
+        let is_new = versions != earlier || !before.changes(&after).is_empty();
         let answer = |status: &str, sent_bytes: u64, nodes: &[String], human: String| {
             let json = json!({
                 "status": status, "service": name, "version": number, "image": image, "sent_bytes": sent_bytes, "nodes": nodes,
             });
             output.answer(&json, &printable(&human, 1000));
         };
-        proposal.confirm(if self.change.dry_run { Consent::GIVEN } else { consent }, output)?;
         if self.change.dry_run {
             answer("checked", 0, &[], format!("this would be version {number} of {name}; nothing was sent"));
             return Ok(());
@@ -138,9 +150,12 @@ impl Deployment<'_> {
         let sent_bytes = upload::spread((gateway, state), (name, image), files, output)?;
         // Only new settings make a node try again what has failed there.
         let has_failed = holders(state, name).iter().any(|(_, it)| it.change == ProfileChange::Reverted);
-        let delivery = match state.latest(Document::KIND).filter(|_| !is_new && !has_failed) {
-            Some(latest) => statement::send(gateway, latest)?,
-            None => statement::send(gateway, &proposal.sign(&self.change.wallet, &self.wallet, output)?)?,
+        let delivery = match (&signer, state.latest(Document::KIND).filter(|_| !is_new && !has_failed)) {
+            (Signer::Deployer(key), _) => deployer::submit(gateway, key, name, [&earlier, &versions])?,
+            (Signer::Owner(_), Some(latest)) => statement::send(gateway, latest)?,
+            (Signer::Owner(proposal), None) => {
+                statement::send(gateway, &proposal.sign(&self.change.wallet, &self.wallet, output)?)?
+            }
         };
         if self.change.no_wait {
             answer(
@@ -151,14 +166,20 @@ impl Deployment<'_> {
             );
             return Ok(());
         }
-        let nodes = match self.follow(&delivery, is_first)? {
+        let nodes = match self.follow(&delivery, image, earlier.is_empty())? {
             Ok(nodes) => nodes,
             Err(failed) => {
-                let previous = match declarations::of(&before)?.contains_key(*name) {
-                    true => before,
-                    false => after.with_versions(name, &[]).map_err(invalid)?,
+                self.show_output(&failed.0);
+                let withdraw = || match signer {
+                    Signer::Deployer(key) => deployer::submit(gateway, key, name, [&versions, &earlier]),
+                    Signer::Owner(_) if declarations::of(&before)?.contains_key(*name) => {
+                        self.return_to(&before, &after)
+                    }
+                    Signer::Owner(_) => {
+                        self.return_to(&after.with_versions(name, &[]).map_err(invalid)?, &after)
+                    }
                 };
-                return Err(self.give_up(&failed, number, is_new.then_some(previous), delivery.sequence));
+                return Err(self.failure(&failed, number, is_new.then(withdraw)));
             }
         };
         for (id, _) in delivery.nodes.iter().filter(|(_, node)| !node.has) {
@@ -183,13 +204,23 @@ impl Deployment<'_> {
         Ok(())
     }
 
-    /// Waits until the service is healthy with these settings wherever it runs, and returns those nodes.
-    fn follow(&self, delivery: &Delivery, is_first: bool) -> Result<Result<Vec<String>, Failed>, Failure> {
+    /// Waits until the service is healthy with this image wherever it runs, and returns those nodes. Other services may be
+    /// deployed meanwhile.
+    fn follow(
+        &self,
+        delivery: &Delivery,
+        image: Hash,
+        is_first: bool,
+    ) -> Result<Result<Vec<String>, Failed>, Failure> {
         let reached = delivery.nodes.iter().filter(|(_, node)| node.has);
         // With the last line about each.
         let mut open = BTreeMap::from_iter(reached.map(|(id, _)| (id.clone(), String::new())));
         let (mut running, mut failed) = (Vec::new(), Vec::new());
-        progress::wait(&self.gateway, delivery.sequence, |state| {
+        let is_kept = |state: &ClusterStatements| {
+            let versions = config::document(state).and_then(|settings| of(&settings, self.name));
+            versions.is_ok_and(|it| it.last().is_some_and(|last| last.image == image))
+        };
+        progress::wait_while_kept(&self.gateway, delivery.sequence, is_kept, |state| {
             open.retain(|id, said| {
                 let Some(node) = state.nodes.get(id) else { return state.silent.contains_key(id) };
                 let in_use = node.profiles.get(self.name).filter(|it| it.sequence >= delivery.sequence);
@@ -246,14 +277,7 @@ impl Deployment<'_> {
         }
     }
 
-    /// Shows the service's last output, and returns to the `previous` settings unless others have replaced ours.
-    fn give_up(
-        &self,
-        Failed(id, why): &Failed,
-        number: u32,
-        previous: Option<Document>,
-        sequence: u64,
-    ) -> Failure {
+    fn show_output(&self, id: &str) {
         let Self { gateway, name, output, .. } = self;
         let path = format!("/v1/node/logs?node_id={id}&service={name}&lines={LOG_LINES}");
         if let Some(log) =
@@ -262,17 +286,29 @@ impl Deployment<'_> {
             output.progress(&printable(&format!("the last output of {name} on {id}:"), 200));
             printable_lines(&log).lines().for_each(|line| output.progress(&format!("  {line}")));
         }
-        let withdraw = |previous: Document| {
-            let state = statement::state_with_secrets(gateway)?;
-            if config::sequence(&state) != sequence {
-                return Err(Failure::new(Exit::Failed, "another command has changed the settings"));
-            }
-            let proposal = Proposal::exact(gateway.clone(), state, previous, output)?;
-            statement::send(gateway, &proposal.sign(&self.change.wallet, &self.wallet, output)?).map(drop)
-        };
+    }
+
+    /// Replaces the settings `ours` with the `previous` ones, unless they have changed since.
+    fn return_to(&self, previous: &Document, ours: &Document) -> Result<Delivery, Failure> {
+        let (gateway, state) = (&self.gateway, statement::state_with_secrets(&self.gateway)?);
+        if !config::signed(&state)?.changes(ours).is_empty() {
+            return Err(Failure::new(Exit::Failed, "another command has changed the settings"));
+        }
+        let draft = (config::draft(&state, previous)?, statement::owner_of(&state)?);
+        let wallet = || Wallet::find_once(&self.change.wallet, &self.wallet);
+        statement::send(gateway, &statement::sign_draft(gateway, draft, &wallet, self.output)?)
+    }
+
+    fn failure(
+        &self,
+        Failed(id, why): &Failed,
+        number: u32,
+        withdrawal: Option<Result<Delivery, Failure>>,
+    ) -> Failure {
+        let name = self.name;
         let rollback = format!("withdraw it with `{}`", suggest::command(&["service", "rollback", name]));
-        let next = match previous.map(withdraw) {
-            Some(Ok(())) => "it is withdrawn; correct the image or its profile, and deploy again".to_owned(),
+        let next = match withdrawal {
+            Some(Ok(_)) => "it is withdrawn; correct the image or its profile, and deploy again".to_owned(),
             Some(Err(failure)) => format!("it is not withdrawn, as {}; {rollback}", failure.what()),
             None => format!("deploy a corrected image, or {rollback}"),
         };

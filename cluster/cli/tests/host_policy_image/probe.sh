@@ -15,7 +15,8 @@ fact arguments echo "$0" "$@"
 fact directory pwd
 fact umask umask
 fact ids id
-fact environment sh -c 'echo "$PATH $HOME $HOSTNAME $MODE $LD_LIBRARY_PATH"'
+fact environment echo "$PATH $HOME $MODE $LD_LIBRARY_PATH"
+fact 'host name' sh -c 'env | grep ^HOSTNAME='
 fact accounts id www
 fact times stat -c '%n %Y' /app/page /app
 fact 'mode of a public file' stat -c '%a %u' /app/page

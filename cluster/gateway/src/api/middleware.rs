@@ -18,7 +18,7 @@ use serde::de::IgnoredAny;
 
 use super::access::{self, Access};
 use super::routes::{PUBLIC_ROUTES, Route};
-use super::{ApiError, audit, degraded, node_key};
+use super::{ApiError, audit, degraded, deployer, node_key};
 use crate::controllers::counters::{Counter, Counters};
 
 /// Middleware of the operators' routes, each of which knows its `path`. A stranger's body is never read.
@@ -27,7 +27,7 @@ pub async fn require_key(
     mut request: ServiceRequest,
     next: Next<impl MessageBody>,
 ) -> Result<ServiceResponse<impl MessageBody>, actix_web::Error> {
-    let operator = node_key::identify(request.request()).await?;
+    let operator = deployer::identify(request.request()).await?;
     let is_asked = |route: &&Route| route.method == request.method().as_str() && route.path == path;
     // No row: the method is wrong, which any operator may hear.
     let Some(route @ &Route { access: Access::Key(needed), .. }) = PUBLIC_ROUTES.iter().find(is_asked) else {
@@ -44,7 +44,7 @@ pub async fn require_key(
     ]
     .contains(&path);
     if request.method() == Method::GET || is_part {
-        access::permit(&operator, needed)?;
+        access::permit(&operator, deployer::permit(request.request(), path, b"", needed)?)?;
         node_key::permit(request.request(), path, b"").await?;
         return next.call(request).await;
     }
@@ -63,9 +63,11 @@ pub async fn require_key(
     }
     degraded::permit_command(request.request(), &body)?;
     let what = audit::summary(&audit::target(path, request.query_string()), &body);
-    if let Err(error) = node_key::permit(request.request(), path, &body).await {
-        return Err(access::reject(request.request(), &operator, what, error).await.into());
-    }
+    let permitted = node_key::permit(request.request(), path, &body).await;
+    let needed = match permitted.and_then(|()| deployer::permit(request.request(), path, &body, needed)) {
+        Ok(needed) => needed,
+        Err(error) => return Err(access::reject(request.request(), &operator, what, error).await.into()),
+    };
     let order = access::admit(request.request(), &operator, needed, what).await?;
     if let Err(error) = reject_unknown_fields(route, &body) {
         order.end(error.status, Some(error.to_string())).await;

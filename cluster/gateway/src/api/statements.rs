@@ -18,7 +18,7 @@ pub async fn submit(
     registry: web::Data<Registry>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
-    let statement: OwnerStatement =
+    let mut statement: OwnerStatement =
         request::json(&request::body_of_at_most(STATEMENT_LIMIT_BYTES, payload).await?)?;
     // Alone it would leave the new gateways with a registry that they cannot read.
     if statement.kind == Rotation::KIND {
@@ -31,6 +31,7 @@ pub async fn submit(
     {
         return Err(SubmitError::Succession(why).into());
     }
+    super::deployer::add_secret(&registry, &mut statement).await?;
     Ok(HttpResponse::Ok().json(statements.submit(&agents, statement).await?))
 }
 

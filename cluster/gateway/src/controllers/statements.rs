@@ -4,6 +4,7 @@
 
 pub(super) mod call;
 mod finalize;
+mod precedence;
 pub mod succession;
 
 use std::collections::BTreeMap;
@@ -246,7 +247,12 @@ impl Statements {
     fn store_statement(&self, statement: &OwnerStatement, is_submitted: bool) -> Result<(), SubmitError> {
         let _alone = self.registry.deciding();
         let Ledger { authority, cluster, held } = self.ledger()?;
-        let taken = authority.admit(&held, statement)?;
+        let verdict = authority.admit(&held, statement);
+        if let Some(current) = held.get(Document::KIND).filter(|it| is_submitted && it.kind == statement.kind)
+        {
+            precedence::check(&self.registry, [current, statement], &verdict, crate::clock::now())?;
+        }
+        let taken = verdict?;
         if statement.cluster != cluster {
             return Err(Refusal::OtherCluster { found: statement.cluster.clone(), expected: cluster }.into());
         }

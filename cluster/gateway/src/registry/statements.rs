@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use orama_config::settings::extension::Parts;
 use orama_config::settings::{Document, Settings};
 use orama_config::statement;
 use orama_protocol::Redacted;
@@ -84,6 +85,8 @@ impl Registry {
     /// Old secrets are not kept. The statement that is replaced may be one that an older gateway stored.
     fn add_revision(&self, statement: &OwnerStatement) -> Result<(), SqlError> {
         let mut revisions = self.revisions()?;
+        // Deployers' revisions must not displace the owner's. Each has all that the earlier ones changed.
+        revisions.retain(|it| !Parts::of(&it.statement).is_extended());
         let at = Some(clock::rfc3339(clock::now()));
         revisions.push(Revision { at, statement: OwnerStatement { secret: None, ..statement.clone() } });
         let mut obsolete = self.records::<Revision>(REVISION)?;

@@ -35,6 +35,18 @@ pub fn with_version(history: &[Version], image: Hash, time: i64, label: &str) ->
     [kept, &[Version { number, image, time, label }]].concat()
 }
 
+/// Returns whether [`with_version`] could have made this list from the `earlier` one.
+pub(super) fn continues(versions: &[Version], earlier: &[Version]) -> bool {
+    let is_new = |it: &Version| {
+        earlier.last().is_some_and(|last| last.number < it.number)
+            && it.label.len() <= LABEL_CHARS_MAX
+            && it.label.bytes().all(|byte| byte.is_ascii_graphic())
+    };
+    (1..=VERSIONS_MAX).contains(&versions.len())
+        && versions.is_sorted_by(|one, next| one.number < next.number)
+        && versions.iter().all(|it| earlier.contains(it) || is_new(it))
+}
+
 pub(super) fn read(settings: &toml::Table) -> Result<BTreeMap<String, Vec<Version>>, String> {
     let Some(table) = settings.get(TABLE) else { return Ok(BTreeMap::new()) };
     let all: BTreeMap<String, Vec<Version>> =

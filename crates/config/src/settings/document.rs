@@ -12,7 +12,9 @@ use toml::{Table, Value};
 
 use super::credentials::{self, Values};
 use super::declarations::{self, Declaration};
+use super::deployers::{self, Deployer, Deployers};
 use super::deployments::{self, Version};
+use super::extension::Parts;
 use super::homes::{self, Home};
 use super::services::Service;
 use super::{LokiLogin, Settings, backup, loki, machine};
@@ -28,8 +30,12 @@ const SALT: &str = "salt";
 const MEMBERS: &str = "members";
 const SERVICES: &str = "services";
 /// The tables that no file of settings shows or replaces, each with the command that writes it.
-const OF_COMMANDS: [(&str, &str); 3] =
-    [(homes::TABLE, "service move"), (declarations::TABLE, "service add"), (deployments::TABLE, "deploy")];
+const OF_COMMANDS: [(&str, &str); 4] = [
+    (homes::TABLE, "service move"),
+    (declarations::TABLE, "service add"),
+    (deployments::TABLE, "deploy"),
+    (deployers::TABLE, "service deployer"),
+];
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
@@ -181,24 +187,55 @@ impl Document {
         deployments::read(&self.public)
     }
 
+    /// A service without versions loses its deployers too.
     pub fn with_versions(&self, name: &str, versions: &[Version]) -> Result<Self, SettingsError> {
         let (mut all, mut public) =
             (self.deployments().map_err(SettingsError::Invalid)?, self.public.clone());
         all.insert(name.into(), versions.into());
         all.retain(|_, versions| !versions.is_empty());
         public.remove(deployments::TABLE);
+        if versions.is_empty() {
+            remove_below(&mut public, &[deployers::TABLE], name);
+        }
         if !all.is_empty() {
             public.insert(deployments::TABLE.into(), Value::try_from(all).expect("versions are TOML"));
         }
         Self::validate(public, self)
     }
 
-    /// Without the service's declaration, versions, home, placement, revisions, quotas, credentials and backup interval.
+    pub fn deployers(&self) -> Result<Deployers, String> {
+        deployers::read(&self.public)
+    }
+
+    /// Sets one deployer of a service, or removes it.
+    pub fn with_deployer(
+        &self,
+        service: &str,
+        name: &str,
+        deployer: Option<Deployer>,
+    ) -> Result<Self, SettingsError> {
+        let mut public = self.public.clone();
+        remove_below(&mut public, &[deployers::TABLE, service], name);
+        if let Some(deployer) = deployer {
+            let mut all = self.deployers().map_err(SettingsError::Invalid)?;
+            all.entry(service.into()).or_default().insert(name.into(), deployer);
+            public.insert(deployers::TABLE.into(), Value::try_from(all).expect("deployers are TOML"));
+        }
+        Self::validate(public, self)
+    }
+
+    /// Whether these settings have a table that a file of settings leaves as it is.
+    pub fn has_tables_of_commands(&self) -> bool {
+        self.public.keys().any(|table| is_of_commands(table))
+    }
+
+    /// Without the service's declaration, versions, deployers, home, placement, revisions, quotas, credentials and backup interval.
     pub fn without_service(&self, name: &str) -> Result<Self, SettingsError> {
         let mut public = self.with_declaration(name, None)?.public;
         for path in [
             &[homes::TABLE][..],
             &[deployments::TABLE],
+            &[deployers::TABLE],
             &[SERVICES],
             &["quotas"],
             &[credentials::TABLE],
@@ -366,13 +403,19 @@ impl Document {
         Ok(document)
     }
 
-    /// With the secrets, if the statement has them.
+    /// With the secrets, if the statement has them, and with the versions that deployers have signed.
     pub fn of(statement: &OwnerStatement) -> Result<Self, BodyError> {
         let mut document: Self = statement::body(statement)?;
         if let Some(secret) = &statement.secret {
             let unreadable = |_| BodyError::Read { kind: Self::KIND, problem: "malformed secrets".into() };
             document.secrets = toml::from_str(secret.expose()).map_err(unreadable)?;
             document.secrets.remove(SALT);
+        }
+        for (service, versions) in Parts::of(statement).versions() {
+            let table = document.public.get_mut(deployments::TABLE).and_then(Value::as_table_mut);
+            if let Some(own) = table.and_then(|all| all.get_mut(&service)) {
+                *own = Value::try_from(versions).map_err(BodyError::Write)?;
+            }
         }
         Ok(document)
     }
@@ -396,7 +439,7 @@ impl Document {
             .map_or(Ok(()), credentials::check)
             .map_err(SettingsError::Invalid)?;
         homes::read(&self.public).map_err(|error| SettingsError::Invalid(one_line(&error)))?;
-        self.declarations().and(self.deployments()).map_err(SettingsError::Invalid)?;
+        self.declarations().and(self.deployments()).and(self.deployers()).map_err(SettingsError::Invalid)?;
         let is_empty = |(key, value): &(&String, &Redacted)| {
             key.starts_with(credentials::TABLE) && value.expose().is_empty()
         };
@@ -413,6 +456,7 @@ impl Document {
             .extend(homes::read(&self.public).err().map(|it| format!("ignoring [home]: {}", one_line(&it))));
         problems.extend(self.declarations().err().map(|why| format!("ignoring [declaration]: {why}")));
         problems.extend(self.deployments().err().map(|why| format!("ignoring [deployment]: {why}")));
+        problems.extend(self.deployers().err().map(|why| format!("ignoring [deployer]: {why}")));
         for section in self.filled() {
             let name = section.0.clone();
             let mut section = Table::from_iter([section]);

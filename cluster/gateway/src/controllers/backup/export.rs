@@ -1,4 +1,4 @@
-//! One backup: the registry, then each service. A service that fails leaves a gap, so that the others are still saved;
+//! One backup: the registry, each service, and the deployed images. A service that fails leaves a gap, so that the others are still saved;
 //! a sink that fails ends the backup. A part that the writer can reuse is not exported, so its service is not stopped.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,7 +7,10 @@ use std::net::Ipv4Addr;
 
 use orama_backup::pins::Pin;
 use orama_backup::{Content, PutError, Writer};
-use orama_protocol::backup::{Dump, REGISTRY_PART, Summary, node_part};
+use orama_config::settings::Document;
+use orama_protocol::backup::{Cell, Dump, REGISTRY_PART, Summary, node_part};
+use orama_protocol::images::{AGENT_IMAGE_PATH, IMAGE_FORMAT, image_part};
+use orama_protocol::statement::OwnerStatement;
 use zeroize::Zeroizing;
 
 use super::job::{Job, Spool};
@@ -31,9 +34,23 @@ pub struct Export<'a> {
     pub full: bool,
 }
 
+/// Returns the image of each deployed service, as the dump has it. A deployment may have come since the nodes were asked.
+fn current_images(dump: &Dump) -> Option<BTreeMap<String, String>> {
+    let stored = dump.tables.get("settings")?.iter().find_map(|row| match &row[..] {
+        [Some(Cell::Text(name)), Some(Cell::Text(value))] if name.expose() == "statement:settings" => {
+            Some(value.expose())
+        }
+        _ => None,
+    });
+    let statement = OwnerStatement { secret: None, ..serde_json::from_str(stored?).ok()? };
+    let deployed = Document::of(&statement).ok()?.deployments().ok()?.into_iter();
+    Some(deployed.filter_map(|(name, all)| Some((name, all.last()?.image.to_string()))).collect())
+}
+
 impl Export<'_> {
     /// Also returns when each part was exported.
     pub fn run(mut self, dump: &Dump) -> Result<(Summary, BTreeMap<String, i64>)> {
+        let images = current_images(dump).unwrap_or_default();
         let dump = Zeroizing::new(serde_json::to_vec(dump)?);
         let stored = self.writer.part(REGISTRY_PART, REGISTRY_PART, &dump[..]);
         stored.map_err(|(PutError::Source(error) | PutError::Sink(error))| error)?;
@@ -68,9 +85,39 @@ impl Export<'_> {
                 }
             }
         }
+        let mut seen = BTreeSet::new();
+        for (name, image) in images.iter().filter(|(_, image)| seen.insert(*image)) {
+            self.image(name, image)?;
+        }
         self.job.check()?;
         let times = self.writer.part_times();
         Ok((self.writer.finish()?, times))
+    }
+
+    /// Stores the image from the first node that has all of it.
+    fn image(&mut self, name: &str, image: &str) -> Result<()> {
+        let (part, path) = (image_part(image), format!("{AGENT_IMAGE_PATH}?service={name}&image={image}"));
+        if self.reuse(&part, Some(IMAGE_FORMAT)) {
+            return Ok(());
+        }
+        self.job.say(format!("backing up the image of {name}"));
+        let has_room = self.writer.parts() < PARTS_MAX;
+        for agent in self.services.control_plane.iter().filter(|_| has_room) {
+            let body = agent.call("GET", &path).and_then(|it| it.body()).map_err(PutError::Source);
+            match body.and_then(|body| self.writer.part(&part, IMAGE_FORMAT, self.job.watch(&part, body))) {
+                Ok(()) => return Ok(()),
+                Err(PutError::Sink(error)) => return Err(error),
+                Err(PutError::Source(error)) => {
+                    self.job.check()?;
+                    self.report(&format!(
+                        "cannot export the image of {name} from {}: {error}",
+                        agent.address.ip()
+                    ));
+                }
+            }
+        }
+        self.writer.gap(format!("{part}: the image of {name}"));
+        Ok(())
     }
 
     /// A node's part is reused in any format, since its agent chooses that.

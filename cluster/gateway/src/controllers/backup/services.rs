@@ -69,6 +69,8 @@ pub struct Services {
     pub(crate) homes: BTreeMap<String, Home>,
     /// Each node has databases of its own, as in clusters from before replicated state.
     pub separate: bool,
+    /// The agents of the control plane that have answered. Each keeps the deployed images.
+    pub control_plane: Vec<Endpoint>,
 }
 
 impl Services {
@@ -137,10 +139,21 @@ impl Services {
             let agent = Endpoint::new(own, SocketAddrV4::new(node.wg_ip, agents.port()));
             Some((node.wg_ip, agent.with_token(node.agent_token.as_ref()?.expose())))
         };
+        let keepers = nodes.iter().filter(|node| answered(node) && !workers.contains(&node.node_id));
+        let control_plane = keepers.filter_map(agent).map(|(_, endpoint)| endpoint).collect();
         let agents = nodes.iter().filter_map(agent).collect();
         let out_of_reach = out_of_reach(&settings, &workers, &reachable);
         let (nodes, unreachable) = (nodes.len(), nodes.len() - statuses.len());
-        Ok(Self { by_name, agents, nodes, unreachable, out_of_reach, homes, separate: !common && nodes > 1 })
+        Ok(Self {
+            by_name,
+            agents,
+            nodes,
+            unreachable,
+            out_of_reach,
+            homes,
+            separate: !common && nodes > 1,
+            control_plane,
+        })
     }
 
     /// The driver of a service that declares this format.

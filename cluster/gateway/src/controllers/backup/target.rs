@@ -12,6 +12,7 @@ use orama_config::settings::backup::Backup as Settings;
 use orama_policy::ClusterSecret;
 use orama_protocol::Redacted;
 use orama_protocol::backup::{BackupKey, BackupList, CreateRequest, Part, REGISTRY_PART, Summary};
+use orama_protocol::images::IMAGE_FORMAT;
 use orama_protocol::statement::{Body as _, OwnerStatement};
 use orama_wallet::Signature;
 use orama_wallet::owner::{Owner, SEPARATOR};
@@ -181,7 +182,9 @@ pub fn back_up(
         let writer = Writer::begin(sink, &key.keys, key.statement.clone(), name, orama_runtime::timestamp())?;
         let mut writer = writer.with_successions(key.owner.successions());
         if let Some((history, plan)) = reuse {
-            let is_fresh = |part: &Part, made| history.is_fresh(plan, &part.name, made, now());
+            let is_fresh = |part: &Part, made| {
+                part.format == IMAGE_FORMAT || history.is_fresh(plan, &part.name, made, now())
+            };
             // A bucket that cannot be read may still take a backup.
             if let Err(error) = writer.find_reusable(&key.owner, is_fresh) {
                 tracing::warn!(%error, "cannot read the last backup, so every service is exported");

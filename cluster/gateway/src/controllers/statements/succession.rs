@@ -1,6 +1,7 @@
 //! What a succession must keep valid, and when the gateway stores one. The nodes judge only its signatures: they cannot
 //! know what else the cluster relies on.
 
+use orama_config::settings::extension::Parts;
 use orama_config::statement::Authority;
 use orama_protocol::owner::SignedText;
 use orama_protocol::statement::OwnerStatement;
@@ -37,7 +38,9 @@ fn for_nodes(registry: &Registry) -> Result<Vec<SignedText>, SqlError> {
     }
     let statements = registry.statements()?.into_values().filter(|statement| statement.kind != KIND);
     texts.extend(
-        statements.map(|it| SignedText { text: it.text(), signature: it.signatures.join(SEPARATOR) }),
+        statements
+            .map(|it| Parts::of(&it).base)
+            .map(|it| SignedText { text: it.text(), signature: it.signatures.join(SEPARATOR) }),
     );
     Ok(texts)
 }
