@@ -170,7 +170,15 @@ impl Sources {
             }
             Topic::Disks => found.disks = first(disks::measure(self, node, notes)?, "folders", notes),
             Topic::Sockets => {
-                let sockets = sockets::list(&Path::new(PROC).join("net"), self, notes)?;
+                let (facts, proc) = (&node.registry.facts, Path::new(PROC));
+                let is_apart = |name: &str| facts.policy(name).is_some_and(|it| it.network().is_some());
+                let pids = facts
+                    .services()
+                    .into_iter()
+                    .filter(|(name, _)| is_apart(name))
+                    .filter_map(|(_, it)| it.pid);
+                let of_services = Vec::from_iter(pids.map(|pid| proc.join(format!("{pid}/net"))));
+                let sockets = sockets::list(&proc.join("net"), &of_services, self, notes)?;
                 found.sockets = first(sockets, "entries", notes);
             }
         }

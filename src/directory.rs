@@ -50,6 +50,8 @@ fn directory(facts: &Facts) -> Directory {
             list.push(*address);
         }
         listing.ports = policy.client_ports();
+        let mapped = listing.ports.iter().filter(|_| policy.network().is_some());
+        listing.node_ports = mapped.map(|port| (*port, policy.node_port(*port))).collect();
         if let Some(tls) = policy.tls() {
             (listing.names, listing.tls_port) = (tls.names.clone(), Some(tls.port));
             listing.proxy_protocol = tls.proxy_protocol;

@@ -9,11 +9,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use orama_actors::facts::Facts;
 use orama_actors::lifecycle::machine::Phase;
 use orama_actors::wg::INTERFACE;
+use orama_firewall::networks::Networks;
 use orama_firewall::{Limit, Opening, ROOT};
 use orama_policy::Policy;
 use orama_protocol::agent::FirewallRule;
 use orama_protocol::peers::Reach;
 use orama_protocol::{ENROLL_PORT, GUARDIAN_PORT};
+use orama_uplink::own_network;
 
 const PROFILES_ALARM: &str = "firewall";
 const ENROLLMENT: &str = "agent: enrollment";
@@ -39,6 +41,8 @@ struct Filter {
     limits: Vec<(Ipv4Addr, Limit)>,
     /// Pairs of a worker's address and a service port that this worker may not reach.
     closed: Vec<(Ipv4Addr, u16)>,
+    /// Once set it stays so, since the node goes on forwarding.
+    networks: Option<Networks>,
 }
 
 #[derive(Clone, PartialEq)]
@@ -46,8 +50,6 @@ struct Entry {
     of: String,
     uid: u32,
     opening: Opening,
-    /// A deployed service does not reach a cloud's metadata. Released profiles keep that right.
-    is_deployed: bool,
 }
 
 impl Filter {
@@ -57,6 +59,8 @@ impl Filter {
         let policies = Vec::from_iter(facts.policies().into_iter().filter(|it| is_followed(&it.name)));
         let running = policies.iter().filter(|policy| facts.runs_here(&policy.name));
         self.entries.extend(running.flat_map(|policy| entries_of(policy)));
+        let empty = self.networks.as_ref().map(|it| Networks::new(it.own));
+        self.networks = crate::own_networks::plan(facts, &policies).or(empty);
         self.closed.clear();
         for worker in facts.workers() {
             let Some(address) = worker.strip_prefix("node-").and_then(|it| it.parse().ok()) else { continue };
@@ -73,16 +77,33 @@ impl Filter {
 fn closed_ports(policies: &[Arc<Policy>], runs: impl Fn(&str) -> bool) -> BTreeSet<u16> {
     let (mut closed, mut open) = (BTreeSet::new(), BTreeSet::new());
     for policy in policies {
-        let listens = policy.landlock.tcp_bind.iter().flatten().copied();
+        let listens = listens_on(policy).into_iter();
         // The TLS port stays open, because the worker's gateway forwards public connections to it.
-        open.extend(policy.tls().map(|tls| tls.port));
+        open.extend(policy.tls().map(|tls| policy.node_port(tls.port)));
         if runs(&policy.name) {
-            open.extend(listens.chain(policy.landlock.tcp_connect.iter().flatten().copied()));
+            let connects = policy.landlock.tcp_connect.as_deref().unwrap_or_default();
+            open.extend(listens.chain(connects.iter().copied().filter(|_| policy.network().is_none())));
+            for other in policies {
+                let is_reached = |port: &u16| {
+                    policy.network().map_or(connects.contains(port), |it| it.reach.contains(&other.name))
+                };
+                open.extend(
+                    other.client_ports().into_iter().filter(is_reached).map(|port| other.node_port(port)),
+                );
+            }
         } else if policy.cluster.membership.is_none() {
             closed.extend(listens.filter(|port| !policy.firewall.public_tcp.contains(port)));
         }
     }
     &closed - &open
+}
+
+/// Returns the service's TCP ports on the node's mesh address.
+fn listens_on(policy: &Policy) -> Vec<u16> {
+    match policy.network() {
+        Some(_) => policy.client_ports().into_iter().map(|port| policy.node_port(port)).collect(),
+        None => policy.landlock.tcp_bind.clone().unwrap_or_default(),
+    }
 }
 
 fn alarm_text(error: FirewallError) -> String {
@@ -96,14 +117,7 @@ fn entries_of(policy: &Policy) -> Vec<Entry> {
         .chain(public_udp.into_iter().map(Opening::PublicUdp))
         .chain(outbound_tcp.then_some(Opening::OutboundTcp))
         .chain(outbound_udp.into_iter().map(Opening::OutboundUdp));
-    openings
-        .map(|opening| Entry {
-            of: policy.name.clone(),
-            uid: policy.uid,
-            opening,
-            is_deployed: policy.is_deployed(),
-        })
-        .collect()
+    openings.map(|opening| Entry { of: policy.name.clone(), uid: policy.uid, opening }).collect()
 }
 
 impl Firewall {
@@ -111,12 +125,7 @@ impl Firewall {
     pub fn raise(policies: &[Arc<Policy>]) -> Result<Self, FirewallError> {
         let firewall = Self::default();
         firewall.change(|Filter { entries, .. }| {
-            entries.extend(OWN.map(|(of, opening)| Entry {
-                of: of.into(),
-                uid: ROOT,
-                opening,
-                is_deployed: false,
-            }));
+            entries.extend(OWN.map(|(of, opening)| Entry { of: of.into(), uid: ROOT, opening }));
             entries.extend(policies.iter().flat_map(|policy| entries_of(policy)));
         })?;
         Ok(firewall)
@@ -134,12 +143,14 @@ impl Firewall {
         if self.rules().is_empty() {
             return;
         }
-        let mut changes = facts.watch_profiles();
+        let (mut profiles, mut members) = (facts.watch_profiles(), facts.watch());
         loop {
             let failure = self.change(|filter| filter.follow(&facts, &is_followed)).err();
             facts.report_alarm(PROFILES_ALARM, failure.map(alarm_text));
-            if changes.changed().await.is_err() {
-                return;
+            tokio::select! {
+                Ok(()) = profiles.changed() => {}
+                Ok(()) = members.changed() => {}
+                else => return,
             }
         }
     }
@@ -150,15 +161,7 @@ impl Firewall {
         self.change(|Filter { entries, .. }| {
             entries.retain(|entry| !matches!(entry.opening, Opening::Wireguard(_)));
             // This rule goes first, because most packets are WireGuard's.
-            entries.insert(
-                0,
-                Entry {
-                    of: "WireGuard".into(),
-                    uid: ROOT,
-                    opening: Opening::Wireguard(port),
-                    is_deployed: false,
-                },
-            );
+            entries.insert(0, Entry { of: "WireGuard".into(), uid: ROOT, opening: Opening::Wireguard(port) });
         })
     }
 
@@ -209,11 +212,13 @@ impl Firewall {
             return Ok(());
         }
         let openings: Vec<_> = next.entries.iter().map(|entry| (entry.uid, entry.opening)).collect();
-        let fenced = Vec::from_iter(BTreeSet::from_iter(
-            next.entries.iter().filter(|it| it.is_deployed).map(|it| it.uid),
-        ));
-        orama_firewall::apply_fenced(INTERFACE, &openings, &next.limits, &next.closed, &fenced)
+        let Filter { limits, closed, networks, .. } = &next;
+        orama_firewall::apply_with_networks(INTERFACE, &openings, limits, closed, networks.as_ref())
             .map_err(FirewallError)?;
+        // A node must not forward without those rules.
+        if current.networks.is_none() && networks.is_some() {
+            own_network::prepare_node().map_err(FirewallError)?;
+        }
         *current = next;
         Ok(())
     }
@@ -271,8 +276,7 @@ mod tests {
         facts.statements().attach(root, Authority::Gateway);
         revisions::follow(facts, &registry.services, &shipped, root, MeshPeers(facts.clone()), PROFILE_TRIAL);
 
-        let own =
-            Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1), is_deployed: false };
+        let own = Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1) };
         let mut filter = Filter { entries: vec![own], ..Filter::default() };
         let mut has = |ports: &[u16]| {
             filter.follow(facts, |_| true);

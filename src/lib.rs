@@ -13,6 +13,7 @@ mod facts;
 pub mod firewall;
 pub mod image;
 mod names;
+mod own_networks;
 pub mod pid1;
 pub mod platform;
 pub mod ports;

@@ -6,6 +6,8 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use orama_actors::facts::{Facts, NodeFacts};
+use orama_firewall::networks::instance_address;
+use orama_policy::Policy;
 use orama_volume::vault::{VaultError, ensure_directory, write_atomically};
 
 /// Writes the hosts file, and starts a task that rewrites it whenever the cluster or its services change.
@@ -18,8 +20,13 @@ pub fn keep(file: &Path, facts: &Facts) -> Result<(), VaultError> {
             let name = facts.policy(service).map_or_else(|| service.to_owned(), |it| it.hostname.clone());
             facts.runs_on(node_id, service).then_some(name)
         };
-        let services = Vec::from_iter(facts.policies().iter().map(|policy| policy.name.clone()));
-        text(&facts.node(), &services, |node_id, service| facts.serves(node_id, service), hostname)
+        let (apart, shared): (Vec<_>, Vec<_>) =
+            facts.policies().into_iter().partition(|it| it.network().is_some());
+        let services = Vec::from_iter(shared.iter().map(|policy| policy.name.clone()));
+        let mut text =
+            text(&facts.node(), &services, |node_id, service| facts.serves(node_id, service), hostname);
+        text.extend(apart.iter().map(|policy| of_own_network(&facts, policy)));
+        text
     };
     let written = RefCell::new(current());
     write_atomically(&file, written.borrow().as_bytes(), 0o644)?;
@@ -44,6 +51,14 @@ pub fn keep(file: &Path, facts: &Facts) -> Result<(), VaultError> {
         }
     });
     Ok(())
+}
+
+fn of_own_network(facts: &Facts, policy: &Policy) -> String {
+    let Some(own) = facts.node().identity else { return String::new() };
+    let addresses = crate::own_networks::addresses(facts, policy, own.wg_ip).into_iter();
+    let names = addresses.map(|(address, _)| format!("{address} {}.orama.internal\n", policy.name));
+    let is_named = facts.runs_here(&policy.name) && policy.hostname != "localhost";
+    names.chain(is_named.then(|| format!("{} {}\n", instance_address(policy.uid), policy.hostname))).collect()
 }
 
 /// `hostname` gives that of a service on a node, if it runs there.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use orama_firewall::FIRST_LOCAL_PORT;
 use orama_protocol::diagnosis::Socket;
@@ -41,13 +41,21 @@ struct Row {
 }
 
 /// Returns the grouped sockets, with the listening ones first.
-pub fn list(tables: &Path, sources: &Sources, notes: &mut Vec<String>) -> io::Result<Vec<Socket>> {
-    let mut rows = Vec::new();
-    for (table, protocol) in TABLES {
-        let mut lines = match File::open(tables.join(table)) {
+/// `of_services` are the tables of those with networks of their own, which may end at any time.
+pub fn list(
+    tables: &Path,
+    of_services: &[PathBuf],
+    sources: &Sources,
+    notes: &mut Vec<String>,
+) -> io::Result<Vec<Socket>> {
+    let (mut rows, folders) =
+        (Vec::new(), [tables].into_iter().chain(of_services.iter().map(PathBuf::as_path)));
+    for (folder, (table, protocol)) in folders.flat_map(|folder| TABLES.map(|table| (folder, table))) {
+        let mut lines = match File::open(folder.join(table)) {
             Ok(file) => BufReader::new(file).lines().skip(1),
             // A kernel without IPv6 has no `tcp6` or `udp6` table.
             Err(error) if error.kind() == io::ErrorKind::NotFound && table != protocol => continue,
+            Err(_) if folder != tables => continue,
             Err(error) => return Err(error),
         };
         for line in lines.by_ref().take(SOCKETS_MAX) {
@@ -138,7 +146,7 @@ mod tests {
             ["0000000000000000FFFF00000200000A:1389", "B80D0120000000000000000001000000:9C40"];
         table("tcp6", &[(mapped, foreign, "01", 1001, 8)]);
         table("udp", &[("00000000:CA6C", "00000000:0000", "07", 0, 0)]);
-        let listed = list(folder.path(), &Sources::with_rqlite(folder.path()), &mut Vec::new()).unwrap();
+        let listed = list(folder.path(), &[], &Sources::with_rqlite(folder.path()), &mut Vec::new()).unwrap();
         let line = |s: &Socket| {
             format!("{} {} {} {} {} {}", s.protocol, s.state, s.local, s.remote, s.count, s.service)
         };

@@ -130,10 +130,20 @@ impl ServicePlan {
     }
 }
 
+/// In a network of its own, a service has its address there as `${wg_ip}`.
+pub(super) fn variables_of(policy: &Policy, of_node: &Variables) -> Variables {
+    let own = policy.network().map(|_| orama_firewall::networks::instance_address(policy.uid).into());
+    Variables { wg_ip: own.unwrap_or(of_node.wg_ip), ..of_node.clone() }
+}
+
 fn plan_probe(policy: &Arc<Policy>, probe: &Probe) -> ProbePlan {
     let policy = Arc::clone(policy);
     match probe.clone() {
-        Probe::Tcp(template) => ProbePlan::Tcp(Arc::new(move |vars| policy.expand(&template, vars))),
-        Probe::Http(template) => ProbePlan::Http(Arc::new(move |vars| policy.expand(&template, vars))),
+        Probe::Tcp(template) => {
+            ProbePlan::Tcp(Arc::new(move |vars| policy.expand(&template, &variables_of(&policy, vars))))
+        }
+        Probe::Http(template) => {
+            ProbePlan::Http(Arc::new(move |vars| policy.expand(&template, &variables_of(&policy, vars))))
+        }
     }
 }

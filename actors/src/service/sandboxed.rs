@@ -7,6 +7,7 @@ mod backup;
 mod division;
 mod filesystem;
 mod limits;
+mod network;
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -39,6 +40,7 @@ pub struct SandboxLauncher {
     facts: Facts,
     watcher: Watcher,
     limits: Mutex<Limits>,
+    networks: network::Namespaces,
     /// The prepare step that each service last began. The next launch finishes it if it has succeeded.
     steps: Mutex<BTreeMap<String, (Step, Success)>>,
     /// The data volume's mount point. The agent's folder there records which services have joined their
@@ -63,6 +65,7 @@ impl SandboxLauncher {
             facts,
             watcher,
             limits,
+            networks: Default::default(),
             steps: Mutex::default(),
             volume_root,
             has_own_kernel: true,
@@ -113,7 +116,9 @@ impl SandboxLauncher {
         let common = if policy.needs_secrets() { Some(replica.certify(self.common(policy)?)) } else { None };
         let image = self.facts.image_of(service).map_err(LaunchFailure)?;
         let fitted = lock(&self.limits).fitted(policy, &written);
-        let mut preparation = Preparation::new(&fitted, &variables);
+        let (network, variables) = (self.networks.of(policy)?, super::plan::variables_of(policy, &variables));
+        let mut preparation =
+            network.iter().fold(Preparation::new(&fitted, &variables), Preparation::network);
         if !self.has_own_kernel {
             preparation = preparation.without_limits();
         }
@@ -126,7 +131,7 @@ impl SandboxLauncher {
         let prepared = preparation.prepare().map_err(|error| chain(&error))?;
         replica.hand_over(policy, &variables.node_id).map_err(|error| chain(&error))?;
         lock(&self.limits).limit_disk(policy).map_err(|error| chain(&error))?;
-        Ok((Arc::clone(policy), Ready { prepared, joins }))
+        Ok((Arc::clone(policy), Ready { prepared, joins, network }))
     }
 
     fn finish_step(&self, service: &str) -> Result<(), LaunchFailure> {
@@ -158,6 +163,7 @@ impl SandboxLauncher {
         }
         Box::new(Confined {
             running,
+            _network: ready.network,
             notify,
             account,
             kernel_lacks,
@@ -184,6 +190,7 @@ fn watch(task: Task, facts: &Facts) -> std::io::Result<Watcher> {
 /// A service that is prepared and can be spawned.
 struct Ready {
     prepared: Prepared,
+    network: Option<Arc<OwnedFd>>,
     /// The marker to set once the service is ready, if it has not joined its group yet.
     joins: Option<Seat>,
 }
@@ -260,6 +267,7 @@ fn chain(error: &dyn Error) -> LaunchFailure {
 
 struct Confined {
     running: Running,
+    _network: Option<Arc<OwnedFd>>,
     notify: Option<OwnedFd>,
     account: Option<Account>,
     kernel_lacks: Option<String>,

@@ -133,9 +133,10 @@ fn refused(request: &ConnectRequest, error: CallError) -> Failure {
         400 => (Exit::Usage, "correct the name, or --port".to_owned()),
         403 => (Exit::Unauthorized, "ask the cluster's owner for a credential with the role own".into()),
         404 => (Exit::NotFound, format!("see `{placement}`; connect needs a self-hosted, updated cluster")),
-        409 => {
-            (Exit::Usage, "add the port to `tcp_bind` in its profile, unless it is the cluster's own".into())
-        }
+        409 => (
+            Exit::Usage,
+            "add the port to [network] or `tcp_bind` in its profile, unless it is the cluster's own".into(),
+        ),
         429 => (Exit::Failed, "close some connections, and try again".into()),
         _ => return error.into_failure(&doing),
     };

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use orama_config::settings::declarations::data_folder;
 use orama_container::{Hash, Hints, Image};
-use orama_policy::reserved_for;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -57,14 +56,10 @@ pub fn service_name(name: &str) -> Result<String, String> {
 /// Returns the profile, and warns of what it cannot take over.
 pub fn draft(name: &str, hints: &Hints, output: &Output) -> String {
     let warn = |text: String| output.warning(&printable(&text, 300));
-    let (ports, reserved): (Vec<u16>, Vec<u16>) =
-        hints.tcp_ports.iter().partition(|it| reserved_for(**it).is_none());
-    reserved
-        .iter()
-        .for_each(|port| warn(format!("{name} does not get port {port}, which every node needs itself")));
+    let ports = &hints.tcp_ports;
     match ports[..] {
         [] => warn(format!(
-            "the image exposes no port; if {name} listens on one, add it to `tcp_bind` and [readiness]"
+            "the image exposes no port; if {name} listens on one, add it to [network] and [readiness]"
         )),
         [first, _, ..] => {
             warn(format!("{name} counts as ready when port {first} answers; `readiness` can name another"))
@@ -119,12 +114,12 @@ temporary = {TEMPORARY:?}
 host_proc = true
 host_sys = true
 
-# It listens on and connects to only these TCP ports. Add those of the services that it uses to `tcp_connect`.
-[landlock]
-tcp_bind = {ports:?}
-tcp_connect = {ports:?}
+# It has a network of its own. Others reach it at `ports`, and it reaches the services in `reach` as NAME.orama.internal.
+[network]
+ports = {ports:?}
+reach = []
 
-# For the internet, set `outbound_tcp = true` and `outbound_udp = [53]`, and add 443 to `tcp_connect`.
+# For the internet, set `outbound_tcp = true` and `outbound_udp = [53]`.
 [firewall]
 
 [seccomp]
@@ -158,7 +153,7 @@ mod tests {
         let mut hints = Hints::default();
         let bare = declared(&hints);
         assert_eq!(
-            (bare.state(), bare.client_ports(), bare.landlock.tcp_connect.clone()),
+            (bare.state(), bare.client_ports(), bare.network().map(|it| it.reach.clone())),
             (State::Stateless, vec![], Some(vec![]))
         );
         hints.tcp_ports = vec![80, 443, 9998];
@@ -174,7 +169,7 @@ mod tests {
             let full = declared(&hints);
             assert_eq!(
                 (full.state(), full.client_ports(), full.stop.signal),
-                (State::OneCopy, vec![80], signal)
+                (State::OneCopy, vec![80, 443, 9998], signal)
             );
             assert_eq!(full.own_root().unwrap().volumes, ["/a\"\n${x}", "/data"].map(PathBuf::from));
         }

@@ -29,6 +29,7 @@ pub fn apply(interface: &str, network: [u8; 3]) -> io::Result<()> {
         (Match::Interface(interface), Verdict::Accept),
         (Match::Interface("lo"), Verdict::Accept),
         (Match::ArrivalGroup(INTERFACE_GROUP), Verdict::Accept),
+        (Match::ArrivalGroup(crate::networks::GROUP), Verdict::Accept),
         (Match::ToNetwork(network), Verdict::Drop),
     ];
     for_both_families(interface, |table, chain| {

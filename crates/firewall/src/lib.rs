@@ -1,15 +1,18 @@
 //! The packet filter of a node, for IPv4 and IPv6: what passes on interfaces other than loopback and the mesh, and limits on single peers. It keeps no state, so a
 //! flood has no table to fill. TCP is judged by who begins a connection, an answer over UDP by its ports.
 //! Mesh addresses are kept off other interfaces by a table of their own, on hosts too: see [`confinement`].
+//! Only the traffic of services with [`networks`] of their own is tracked.
 
 #![forbid(unsafe_code)]
 
 pub mod confinement;
+pub mod networks;
 mod nftables;
 
 use std::io;
 use std::net::Ipv4Addr;
 
+use networks::Networks;
 use nftables::{Chain, Match, Rule, Table, Verdict};
 
 /// The first port that the kernel chooses by itself.
@@ -60,16 +63,16 @@ pub fn apply_closed(
     limits: &[(Ipv4Addr, Limit)],
     closed: &[(Ipv4Addr, u16)],
 ) -> io::Result<()> {
-    apply_fenced(mesh, openings, limits, closed, &[])
+    apply_with_networks(mesh, openings, limits, closed, None)
 }
 
-/// As [`apply_closed`], and the outbound TCP of the `fenced` users excludes link-local addresses, except for DNS.
-pub fn apply_fenced(
+/// As [`apply_closed`], beside services with networks of their own. The openings of their users apply to those networks.
+pub fn apply_with_networks(
     mesh: &str,
     openings: &[(u32, Opening)],
     limits: &[(Ipv4Addr, Limit)],
     closed: &[(Ipv4Addr, u16)],
-    fenced: &[u32],
+    networks: Option<&Networks>,
 ) -> io::Result<()> {
     use Match::{From, Interface, NoNewConnection, Protocol, To, ToAtLeast, User, UserOtherThan};
     let mut input = vec![vec![Interface(mesh)], vec![Interface("lo")]];
@@ -99,20 +102,11 @@ pub fn apply_fenced(
         let rejected = [([&rest[..], &[TCP]].concat(), Verdict::Reset), (rest, Verdict::Drop)];
         accepted.chain(rejected).map(move |(matches, verdict)| Rule { chain, matches, verdict })
     });
+    let of_networks =
+        networks.into_iter().flat_map(|it| networks::Rules::of((mesh, it), openings, limits, closed));
     let limits = limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit));
-    let fenced = fenced.iter().filter(|uid| openings.contains(&(**uid, Opening::OutboundTcp)));
-    let fences = fenced.flat_map(|uid| fencing(*uid));
-    nftables::replace(
-        &TABLE,
-        &[Chain::Input, Chain::Output],
-        limits.chain(closing(mesh, closed)).chain(fences).chain(rules),
-    )
-}
-
-fn fencing<'a>(uid: u32) -> [Rule<'a>; 2] {
-    let all = vec![Match::ToLinkLocal, TCP, Match::User(uid)];
-    [([&all[..], &[Match::To(53)]].concat(), Verdict::Accept), (all, Verdict::Reset)]
-        .map(|(matches, verdict)| Rule { chain: Chain::Output, matches, verdict })
+    let chains = [&[Chain::Input, Chain::Output][..], networks.map_or(&[], |_| &networks::CHAINS)].concat();
+    nftables::replace(&TABLE, &chains, limits.chain(closing(mesh, closed)).chain(of_networks).chain(rules))
 }
 
 fn closing<'a>(mesh: &'a str, closed: &[(Ipv4Addr, u16)]) -> Vec<Rule<'a>> {

@@ -2,7 +2,7 @@
 //! numbered as in the kernel's include/uapi/linux/netfilter/nf_tables.h.
 
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
 use nix::errno::Errno;
@@ -39,6 +39,17 @@ pub enum Chain {
     Prerouting,
     Input,
     Output,
+    /// The others exist only beside services with networks of their own. This one sees a packet before any NAT.
+    Guard,
+    /// They choose which packets connection tracking sees.
+    TrackIn,
+    TrackOut,
+    DestinationNatIn,
+    DestinationNatOut,
+    Forward,
+    SourceNat,
+    /// Sees packets after source NAT.
+    Leaving,
 }
 
 #[derive(Clone, Copy)]
@@ -46,6 +57,10 @@ pub enum Match<'a> {
     Interface(&'a str),
     /// The group of the interface on which a packet has arrived.
     ArrivalGroup(u32),
+    DepartureGroup(u32),
+    /// An IPv4 packet whose address begins with so many octets of this one.
+    Source(Ipv4Addr, usize),
+    Destination(Ipv4Addr, usize),
     /// The destination is in the /24 network with these first octets.
     ToNetwork([u8; 3]),
     /// The destination is in 169.254.0.0/16, where clouds serve their metadata.
@@ -57,6 +72,8 @@ pub enum Match<'a> {
     From(u16),
     To(u16),
     ToAtLeast(u16),
+    ToBelow(u16),
+    IcmpType(u8),
     /// Any TCP segment but a first SYN.
     NoNewConnection,
     /// Neither matches a packet without a socket.
@@ -70,6 +87,10 @@ pub enum Verdict {
     /// For TCP: as if nobody listened.
     Reset,
     Drop,
+    NoTrack,
+    Redirect(SocketAddrV4),
+    /// The source becomes the interface's address, and a port from the first to the second.
+    Masquerade(u16, u16),
 }
 
 pub struct Rule<'a> {
@@ -94,13 +115,14 @@ pub fn replace<'a>(
     add(libc::NFT_MSG_DELTABLE, 0, &[]);
     add(libc::NFT_MSG_NEWTABLE, libc::NLM_F_CREATE, &[]);
     for chain in chains {
-        let hook_and_priority = nested(4, &[number(1, chain.hook()), number(2, 0)]);
-        add(libc::NFT_MSG_NEWCHAIN, libc::NLM_F_CREATE, &[text(3, chain.name()), hook_and_priority]);
+        let (name, hook, priority, kind) = chain.place();
+        let hook_and_priority = nested(4, &[number(1, hook), number(2, priority)]);
+        add(libc::NFT_MSG_NEWCHAIN, libc::NLM_F_CREATE, &[text(3, name), hook_and_priority, text(7, kind)]);
     }
     for Rule { chain, matches, verdict } in rules {
         let mut expressions: Vec<_> = matches.into_iter().flat_map(|one| one.expressions(chain)).collect();
-        expressions.push(verdict.expression());
-        let attributes = [text(2, chain.name()), nested(4, &expressions)];
+        expressions.extend(verdict.expressions());
+        let attributes = [text(2, chain.place().0), nested(4, &expressions)];
         add(libc::NFT_MSG_NEWRULE, libc::NLM_F_CREATE | libc::NLM_F_APPEND, &attributes);
     }
     // Only the last message is acknowledged. Errors are reported in order, so a first answer without one says
@@ -134,21 +156,29 @@ fn commit(batch: &[u8]) -> nix::Result<()> {
 }
 
 impl Chain {
-    fn name(self) -> &'static str {
+    /// Returns its name, hook, priority and type. Connection tracking has the priority -200.
+    fn place(self) -> (&'static str, i32, i32, &'static str) {
         match self {
-            Self::Prerouting => "prerouting",
-            Self::ArpInput | Self::Input => "input",
-            Self::Output => "output",
+            Self::ArpInput => ("input", libc::NF_ARP_IN, 0, "filter"),
+            Self::Prerouting => ("prerouting", libc::NF_INET_PRE_ROUTING, 0, "filter"),
+            Self::Input => ("input", libc::NF_INET_LOCAL_IN, 0, "filter"),
+            Self::Output => ("output", libc::NF_INET_LOCAL_OUT, 0, "filter"),
+            Self::Guard => ("guard", libc::NF_INET_PRE_ROUTING, -310, "filter"),
+            Self::TrackIn => ("track-in", libc::NF_INET_PRE_ROUTING, -300, "filter"),
+            Self::TrackOut => ("track-out", libc::NF_INET_LOCAL_OUT, -300, "filter"),
+            Self::DestinationNatIn => ("dnat-in", libc::NF_INET_PRE_ROUTING, -100, "nat"),
+            Self::DestinationNatOut => ("dnat-out", libc::NF_INET_LOCAL_OUT, -100, "nat"),
+            Self::Forward => ("forward", libc::NF_INET_FORWARD, 0, "filter"),
+            Self::SourceNat => ("snat", libc::NF_INET_POST_ROUTING, 100, "nat"),
+            Self::Leaving => ("leaving", libc::NF_INET_POST_ROUTING, 200, "filter"),
         }
     }
 
-    fn hook(self) -> i32 {
-        match self {
-            Self::ArpInput => libc::NF_ARP_IN,
-            Self::Prerouting => libc::NF_INET_PRE_ROUTING,
-            Self::Input => libc::NF_INET_LOCAL_IN,
-            Self::Output => libc::NF_INET_LOCAL_OUT,
-        }
+    fn is_outgoing(self) -> bool {
+        matches!(
+            self,
+            Self::Output | Self::TrackOut | Self::DestinationNatOut | Self::SourceNat | Self::Leaving
+        )
     }
 }
 
@@ -165,37 +195,41 @@ impl Match<'_> {
         let compare = |how, bytes: &[u8]| expression("cmp", &[register(1), number(2, how), data(3, bytes)]);
         let is = |bytes: &[u8]| compare(libc::NFT_CMP_EQ, bytes);
         let address_starts_with = |offset, octets: &[u8]| {
-            vec![
-                meta(libc::NFT_META_NFPROTO),
-                is(&[libc::NFPROTO_IPV4 as u8]),
-                payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset, octets.len() as i32),
-                is(octets),
-            ]
+            let mut all = vec![meta(libc::NFT_META_NFPROTO), is(&[libc::NFPROTO_IPV4 as u8])];
+            if !octets.is_empty() {
+                all.extend([
+                    payload(libc::NFT_PAYLOAD_NETWORK_HEADER, offset, octets.len() as i32),
+                    is(octets),
+                ]);
+            }
+            all
         };
         match self {
             Self::Interface(name) => {
-                let key = match chain {
-                    Chain::ArpInput | Chain::Prerouting | Chain::Input => libc::NFT_META_IIFNAME,
-                    Chain::Output => libc::NFT_META_OIFNAME,
-                };
+                let key = if chain.is_outgoing() { libc::NFT_META_OIFNAME } else { libc::NFT_META_IIFNAME };
                 vec![meta(key), is(format!("{name}\0").as_bytes())]
             }
             Self::Protocol(protocol) => vec![meta(libc::NFT_META_L4PROTO), is(&[protocol])],
             Self::ArrivalGroup(group) => vec![meta(libc::NFT_META_IIFGROUP), is(&group.to_ne_bytes())],
+            Self::DepartureGroup(group) => vec![meta(libc::NFT_META_OIFGROUP), is(&group.to_ne_bytes())],
+            Self::Source(address, octets) => address_starts_with(SOURCE_AT, &address.octets()[..octets]),
+            Self::Destination(address, octets) => {
+                address_starts_with(DESTINATION_AT, &address.octets()[..octets])
+            }
             Self::ToNetwork(octets) if matches!(chain, Chain::ArpInput) => {
                 vec![payload(libc::NFT_PAYLOAD_NETWORK_HEADER, ARP_TARGET_AT, 3), is(&octets)]
             }
             Self::ToLinkLocal => address_starts_with(DESTINATION_AT, &[169, 254]),
             Self::ToNetwork(octets) => address_starts_with(DESTINATION_AT, &octets),
-            Self::Peer(address) => match chain {
-                Chain::ArpInput | Chain::Prerouting | Chain::Input => {
-                    address_starts_with(SOURCE_AT, &address.octets())
-                }
-                Chain::Output => address_starts_with(DESTINATION_AT, &address.octets()),
-            },
+            Self::Peer(address) => address_starts_with(
+                if chain.is_outgoing() { DESTINATION_AT } else { SOURCE_AT },
+                &address.octets(),
+            ),
             Self::From(port) => vec![header(0, 2), is(&port.to_be_bytes())],
             Self::To(port) => vec![header(2, 2), is(&port.to_be_bytes())],
             Self::ToAtLeast(port) => vec![header(2, 2), compare(libc::NFT_CMP_GTE, &port.to_be_bytes())],
+            Self::ToBelow(port) => vec![header(2, 2), compare(libc::NFT_CMP_LT, &port.to_be_bytes())],
+            Self::IcmpType(kind) => vec![header(0, 1), is(&[kind])],
             Self::NoNewConnection => {
                 let mask = [register(1), register(2), number(3, 1), data(4, &[SYN | ACK]), data(5, &[0])];
                 vec![
@@ -213,16 +247,37 @@ impl Match<'_> {
 }
 
 impl Verdict {
-    fn expression(self) -> Vec<u8> {
-        let code = match self {
-            Self::Reset => return expression("reject", &[number(1, libc::NFT_REJECT_TCP_RST)]),
-            Self::Accept => libc::NF_ACCEPT,
-            Self::Drop => libc::NF_DROP,
-        };
-        expression(
-            "immediate",
-            &[number(1, libc::NFT_REG_VERDICT), nested(2, &[nested(2, &[number(1, code)])])],
-        )
+    fn expressions(self) -> Vec<Vec<u8>> {
+        /// `NF_NAT_RANGE_PROTO_SPECIFIED` and `NF_NAT_RANGE_PROTO_RANDOM_FULLY`.
+        const RANDOM_PORT: i32 = 1 << 1 | 1 << 4;
+        let (first, second) = (libc::NFT_REG_1, libc::NFT_REG_2);
+        let load = |register, value| expression("immediate", &[number(1, register), nested(2, &[value])]);
+        let decide = |code| vec![load(libc::NFT_REG_VERDICT, nested(2, &[number(1, code)]))];
+        let port = |register, port: u16| load(register, attribute(1, &port.to_be_bytes()));
+        match self {
+            Self::Accept => decide(libc::NF_ACCEPT),
+            Self::Drop => decide(libc::NF_DROP),
+            Self::Reset => vec![expression("reject", &[number(1, libc::NFT_REJECT_TCP_RST)])],
+            Self::NoTrack => vec![expression("notrack", &[])],
+            Self::Redirect(to) => vec![
+                load(first, attribute(1, &to.ip().octets())),
+                port(second, to.port()),
+                expression(
+                    "nat",
+                    &[
+                        number(1, libc::NFT_NAT_DNAT),
+                        number(2, libc::NFPROTO_IPV4),
+                        number(3, first),
+                        number(5, second),
+                    ],
+                ),
+            ],
+            Self::Masquerade(lowest, highest) => vec![
+                port(first, lowest),
+                port(second, highest),
+                expression("masq", &[number(1, RANDOM_PORT), number(2, first), number(3, second)]),
+            ],
+        }
     }
 }
 

@@ -1,6 +1,9 @@
 //! The filter in this machine's kernel: a node and its neighbour, each in a network namespace, with a public link and one that stands
 //! for the mesh.
 
+#[path = "host_firewall/networks.rs"]
+mod networks;
+
 use std::fs::File;
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, TcpStream, UdpSocket};
@@ -10,7 +13,7 @@ use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{Uid, setfsuid};
-use orama_firewall::{Limit, Opening, ROOT, apply, apply_fenced, apply_limited};
+use orama_firewall::{Limit, Opening, ROOT, apply, apply_limited};
 
 const WEB: u32 = 2001;
 const RESOLVER: u32 = 2002;
@@ -85,29 +88,6 @@ fn arrives(link: Link, from: End<'_>, to: End<'_>) -> bool {
         .map(|(host, uid, port)| host.run(uid, || UdpSocket::bind((link(host.number), port))).unwrap());
     to.set_read_timeout(Some(PATIENCE)).unwrap();
     from.send_to(b"x", to.local_addr().unwrap()).is_ok() && to.recv(&mut [0]).is_ok()
-}
-
-#[test]
-fn a_fenced_user_reaches_no_link_local_address_but_for_dns() {
-    const LOCAL: Link = |host| Ipv4Addr::new(169, 254, 7, host).into();
-    let hosts @ [node, neighbour] = &node_and_neighbour();
-    hosts.iter().for_each(|host| host.ip(&format!("address add {}/24 dev eth0", LOCAL(host.number))));
-    let openings = [WEB, RESOLVER].map(|uid| (uid, Opening::OutboundTcp));
-    node.run(ROOT, || apply_fenced("mesh0", &openings, &[], &[], &[WEB, CLOSED])).unwrap();
-    for (link, uid, port, passes) in [
-        (LOCAL, RESOLVER, 80, true),
-        (LOCAL, WEB, 80, false),
-        (LOCAL, WEB, 53, true),
-        (LOCAL, CLOSED, 53, false),
-        (PUBLIC[0], WEB, 80, true),
-    ] {
-        assert_eq!(
-            connects(link, (node, uid), (neighbour, ROOT, port)),
-            passes,
-            "{uid} to {}:{port}",
-            link(2)
-        );
-    }
 }
 
 #[test]

@@ -19,7 +19,8 @@ use crate::own_root::RawRoot;
 use crate::spec::{CgroupLimits, Namespaces, Restart, Rlimit, Spec, Stop};
 use crate::template::Template;
 use crate::{
-    BackupPrograms, Job, OwnRoot, Policy, SCHEMA_VERSION, Scaling, Sets, State, StepOptions, Tls, raw,
+    BackupPrograms, Job, Network, OwnRoot, Policy, SCHEMA_VERSION, Scaling, Sets, State, StepOptions, Tls,
+    raw,
 };
 
 /// Open files unless the policy says otherwise: enough for a busy server, and few against [`crate::LOCAL_PORTS`].
@@ -31,11 +32,15 @@ pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<
     let (root, steps) = (OwnRoot::check(&mut report, &raw), StepOptions::check(&mut report, &raw));
     let (job, state) = (Job::check(&mut report, &raw), State::check(&mut report, &raw));
     let backup_programs = BackupPrograms::check(&mut report, &raw);
-    let tls = raw.tls.take();
+    let (network, name, tls) = (Network::check(&mut report, &raw), raw.name.span(), raw.tls.take());
     let is_disposable = raw.filesystem.disposable.unwrap_or(false) || state == Some(State::Stateless);
     let spec = spec(&mut report, raw, sets);
-    let tls = tls.map(|tls| Tls::check(&mut report, &tls, &spec));
-    let additions = crate::Additions { tls, is_disposable, root, steps, job, state, backup_programs };
+    if network.is_some() && spec.namespaces.net {
+        report.add(name, "[network] and `net` in [namespaces] exclude each other");
+    }
+    let tls = tls.map(|tls| Tls::check(&mut report, &tls, &spec, network.is_some()));
+    let additions =
+        crate::Additions { tls, network, is_disposable, root, steps, job, state, backup_programs };
     report.finish().map(|()| Policy(spec, additions))
 }
 

@@ -189,7 +189,13 @@ impl Changes {
 
 fn additions(changes: &mut Changes, old: &Policy, new: &Policy) {
     // [tls] is compared with the openings, and `disposable` only silences a warning.
-    let crate::Additions { tls: _, is_disposable: _, root, steps, job, state, backup_programs } = &new.1;
+    let crate::Additions { tls: _, network, is_disposable: _, root, steps, job, state, backup_programs } =
+        &new.1;
+    changes.subject = "network";
+    if old.network().is_some() != network.is_some() {
+        let direction = if network.is_some() { Direction::Lost } else { Direction::Gained };
+        changes.add(direction, "shares the node's network".to_owned());
+    }
     changes.subject = "life";
     let schedule = |job: Option<crate::Job>| job.map_or_else(|| "none".to_owned(), |job| job.to_string());
     changes.changed("job", &schedule(old.job()), &schedule(*job));

@@ -20,6 +20,7 @@ mod job;
 mod lint;
 mod load;
 mod names;
+mod network;
 mod order;
 mod outline;
 mod own_root;
@@ -53,6 +54,7 @@ pub use job::Job;
 pub use lint::{Finding, Severity, Source, lint, lint_directory, lint_with_upgrade_advice};
 pub use load::{Loaded, Refused, declared_name, load_dir, read_bounded, toml_files};
 pub use names::{Capability, Device, Signal, is_interpreter};
+pub use network::Network;
 pub use own_root::{DEFAULT_UMASK, OwnRoot, ROOTS, StepOptions};
 pub use patch::{Observed, patch, patch_with_sets};
 pub use ports::{Tls, reserved_for};
@@ -94,6 +96,7 @@ pub struct Policy(Spec, Additions);
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Additions {
     tls: Option<Tls>,
+    network: Option<Network>,
     is_disposable: bool,
     root: Option<OwnRoot>,
     steps: Vec<StepOptions>,

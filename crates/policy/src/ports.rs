@@ -3,7 +3,7 @@
 
 use crate::error::Report;
 use crate::fields::{bounded, number};
-use crate::{Policy, Probe, Readiness, Spec, raw};
+use crate::{Network, Policy, Probe, Readiness, Spec, raw};
 
 /// The ports of the control plane, and their owners. No connection is ever passed to one.
 const RESERVED: [(&str, &[u16]); 4] = [
@@ -39,9 +39,9 @@ fn is_host_name(name: &str) -> bool {
 }
 
 impl Tls {
-    pub(crate) fn check(report: &mut Report<'_>, raw: &raw::Tls, spec: &Spec) -> Self {
+    pub(crate) fn check(report: &mut Report<'_>, raw: &raw::Tls, spec: &Spec, has_network: bool) -> Self {
         let port = number(report, "port", &Some(raw.port.clone()), 1..=65_535, 1) as u16;
-        if let Some(owner) = reserved_for(port) {
+        if let Some(owner) = reserved_for(port).filter(|_| !has_network) {
             let hint = "name the port on which the service listens in the mesh, such as 8443".to_owned();
             report.add_with(raw.port.span(), format!("port {port} belongs to the {owner}"), hint);
         } else if spec.landlock.tcp_bind.as_ref().is_some_and(|ports| !ports.contains(&port)) {
@@ -72,6 +72,10 @@ impl Policy {
 
     /// The TCP ports that a gateway may connect to for a client, in the order of the profile.
     pub fn client_ports(&self) -> Vec<u16> {
+        if let Some(network) = self.network() {
+            let tls = self.tls().map(|tls| tls.port).filter(|port| !network.ports.contains(port));
+            return network.ports.iter().copied().chain(tls).collect();
+        }
         let mut ports = Vec::new();
         for port in self.listens_on() {
             if reserved_for(port).is_none() && !ports.contains(&port) && self.name != "gateway" {
@@ -98,6 +102,7 @@ impl Policy {
     /// One sentence for each way in from outside the mesh, and each way out.
     pub(crate) fn openings(&self) -> Vec<String> {
         let mut lines = self.firewall.in_words();
+        lines.extend(self.network().into_iter().flat_map(Network::in_words));
         if let Some(Tls { names, port, proxy_protocol }) = self.tls() {
             let header = if *proxy_protocol { ", behind a PROXY header" } else { "" };
             let line = |name| format!("accepts public TLS connections for {name} on TCP port {port}{header}");
@@ -106,12 +111,18 @@ impl Policy {
         lines
     }
 
+    /// The TCP ports that it may take on the node.
     fn listens_on(&self) -> Vec<u16> {
-        self.landlock.tcp_bind.iter().flatten().copied().chain(self.claims()).collect()
+        let bound = self.landlock.tcp_bind.iter().flatten().filter(|_| self.network().is_none());
+        bound.copied().chain(self.claims()).collect()
     }
 
     /// The TCP ports that it certainly takes on the mesh address. `tcp_bind` is only a permission, perhaps for loopback.
     fn claims(&self) -> Vec<u16> {
+        let public = self.firewall.public_tcp.iter().copied();
+        if self.network().is_some() {
+            return self.client_ports().into_iter().map(|port| self.node_port(port)).chain(public).collect();
+        }
         let ready = match &self.readiness {
             Readiness::Probe { probe, .. } => Some(probe),
             Readiness::None | Readiness::Notify { .. } => None,
@@ -122,7 +133,6 @@ impl Policy {
             let rest = text.trim_start_matches("http://").strip_prefix("${wg_ip}:")?;
             rest.split('/').next()?.parse::<u16>().ok()
         });
-        let public = self.firewall.public_tcp.iter().copied();
         probed.into_iter().chain(self.tls().map(|tls| tls.port)).chain(public).collect()
     }
 }

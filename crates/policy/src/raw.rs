@@ -116,6 +116,8 @@ pub(crate) struct File {
     /// What a node's packet filter lets through between the service and networks other than the mesh. Default nothing.
     #[serde(default)]
     pub firewall: Firewall,
+    /// A network namespace of its own, for a deployed image. Default: it shares the node's.
+    pub network: Option<crate::network::RawNetwork>,
     /// Host names whose TLS connections port 443 of every node passes to it.
     pub tls: Option<Tls>,
     /// Which system calls it may make.

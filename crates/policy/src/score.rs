@@ -65,7 +65,7 @@ impl Score {
 pub fn score(policy: &Policy) -> Score {
     let spec: &Spec = policy;
     let mut checks = calls::checks(spec);
-    checks.extend(surroundings::checks(spec));
+    checks.extend(surroundings::checks(policy));
     checks.sort_by_key(|check| std::cmp::Reverse((check.weight * check.openness, check.weight)));
     Score { checks }
 }

@@ -33,6 +33,9 @@ pub struct Listing {
     pub others: Vec<Ipv4Addr>,
     /// The only ports that a gateway connects to. The first is the default.
     pub ports: Vec<u16>,
+    /// For each of them that the service has in a network of its own, the port on the node that leads to it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub node_ports: BTreeMap<u16, u16>,
     /// TLS connections for these host names go to `tls_port`.
     pub names: Vec<String>,
     pub tls_port: Option<u16>,

@@ -21,6 +21,8 @@ const NOT_EXECUTED: usize = 127;
 pub(crate) struct Plan<'a> {
     pub hostname: Option<&'a CStr>,
     pub own_network: bool,
+    /// A network namespace to enter.
+    pub network: Option<RawFd>,
     /// A detached tmpfs for /tmp and for each other temporary folder, with its place.
     pub temporary: &'a [(RawFd, &'a CStr)],
     pub umask: u32,
@@ -146,6 +148,15 @@ unsafe fn isolate(plan: &Plan<'_>) {
         if let Some(name) = plan.hostname {
             let args = [name.as_ptr() as usize, name.count_bytes(), 0, 0, 0, 0];
             step(plan, Stage::Hostname, 0, libc::SYS_sethostname, args);
+        }
+        if let Some(network) = plan.network {
+            step(
+                plan,
+                Stage::Clone,
+                0,
+                libc::SYS_setns,
+                [network as usize, libc::CLONE_NEWNET as usize, 0, 0, 0, 0],
+            );
         }
         if plan.own_network {
             let domain =

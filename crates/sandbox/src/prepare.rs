@@ -56,6 +56,7 @@ pub struct Prepared {
     pub(crate) is_killed_first: bool,
     pub(crate) hostname: Option<CString>,
     pub(crate) namespaces: Namespaces,
+    pub(crate) network: Option<Arc<OwnedFd>>,
     pub(crate) rlimits: Vec<(u32, libc::rlimit64)>,
     pub(crate) nofile: Option<libc::rlimit64>,
     pub(crate) ambient: u64,
@@ -92,6 +93,7 @@ pub struct Preparation<'a> {
     data: Option<&'a Path>,
     root_folder: Option<&'a Path>,
     entrypoint: Option<&'a Entrypoint>,
+    network: Option<&'a Arc<OwnedFd>>,
     limits: bool,
     audit: bool,
     trace: bool,
@@ -123,6 +125,7 @@ impl<'a> Preparation<'a> {
             data: None,
             root_folder: None,
             entrypoint: None,
+            network: None,
             limits: true,
             audit: false,
             trace: false,
@@ -135,6 +138,12 @@ impl<'a> Preparation<'a> {
     /// The cgroup v2 directory in which the service's own is made.
     pub fn base(mut self, base: &'a Path) -> Self {
         self.base = base;
+        self
+    }
+
+    /// The network namespace for a profile with `[network]`. Without one, it shares the caller's.
+    pub fn network(mut self, namespace: &'a Arc<OwnedFd>) -> Self {
+        self.network = Some(namespace);
         self
     }
 
@@ -245,6 +254,7 @@ impl<'a> Preparation<'a> {
                 false => None,
             },
             namespaces: policy.namespaces,
+            network: self.network.cloned(),
             rlimits,
             nofile: nofile.first().map(|(_, wanted)| attainable_nofile(*wanted)),
             ambient: policy.capabilities.iter().fold(0, |set, capability| set | 1 << capability.number()),

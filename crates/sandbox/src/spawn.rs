@@ -112,6 +112,7 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
     let plan = Plan {
         hostname: prepared.hostname.as_deref(),
         own_network: prepared.namespaces.net,
+        network: prepared.network.as_deref().filter(|_| !prepared.namespaces.net).map(AsRawFd::as_raw_fd),
         temporary: &temporary,
         umask: prepared.umask,
         own_proc: prepared.namespaces.pid.then(|| prepared.view.proc()),

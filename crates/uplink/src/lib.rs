@@ -1,5 +1,5 @@
 //! The node's network interfaces: link, IPv4 address, routes and resolver file, by DHCP or from configuration.
-//! Owns nothing of the mesh (orama-mesh) and no firewall. Needs root, or CAP_NET_ADMIN and CAP_NET_RAW.
+//! It also links the networks of deployed services. Owns nothing of the mesh (orama-mesh) and no firewall. Needs root, or CAP_NET_ADMIN and CAP_NET_RAW.
 //!
 //! ```no_run
 //! # async fn example() {
@@ -19,6 +19,7 @@ mod interfaces;
 mod lease;
 mod names;
 mod netlink;
+pub mod own_network;
 mod packet;
 mod resolver;
 mod router;

@@ -2,15 +2,21 @@
 //! versions, from the owner and from a deployer.
 //! `shop` is nginx with a volume. While a client writes to it, it outlasts new versions, a join, a move, a power cut and an
 //! update, and then the death and the leave of nodes, its removal and a total loss.
+//! With `ORAMA_MEGABYTES`, which `cargo xtask bench deploy` sets, it only measures.
+
+mod measures;
 
 use std::fs;
+use std::time::Duration;
 
 use orama_testing::images::{Layer, archive};
 use qemu_tests::artifacts::{Artifacts, Image};
+use qemu_tests::http::{Request, send};
 use qemu_tests::outcome::OrFail;
 use qemu_tests::owned::OwnedCluster;
 use qemu_tests::process::Process;
 use qemu_tests::publisher::Publisher;
+use qemu_tests::vm::Inside;
 use qemu_tests::writer::{Store as _, Writer};
 use serde_json::{Value, json};
 
@@ -19,13 +25,15 @@ use crate::examples::documents::Documents;
 use crate::examples::kit;
 
 const SHOP: &str = "shop";
-const PAGE: &str = "page";
+pub const PAGE: &str = "page";
 const NODES: [&str; 4] = ["node-10.0.0.1", "node-10.0.0.2", "node-10.0.0.3", "node-10.0.0.4"];
 /// A document that every backup has. The writer never gets so far.
 const KEPT: u64 = 1_000_000;
 /// The document that says which version runs.
 const VERSION: u64 = 2_000_000;
 const ENTRY_SCRIPT: &str = "#!/bin/busybox sh\nset -e\n/bin/busybox mkdir -p /data/files\nexec \"$@\"\n";
+/// It fetches the URL in the query for the client, from inside the service.
+const GET_SCRIPT: &str = "#!/bin/busybox sh\nprintf 'Content-Type: text/plain\\r\\n\\r\\n'\n/bin/busybox wget -q -O - \"http://$QUERY_STRING\" 2>&1\n";
 const NGINX_CONF: &str = "pid /run/nginx.pid; error_log /dev/stderr; events {} http { access_log off;
     client_body_temp_path /data/body; proxy_temp_path /tmp/p; fastcgi_temp_path /tmp/f; uwsgi_temp_path /tmp/u;
     scgi_temp_path /tmp/s; server { listen 80; root /data/files; dav_methods PUT; location = /item-VERSION { root /srv; } } }";
@@ -33,6 +41,9 @@ const NGINX_CONF: &str = "pid /run/nginx.pid; error_log /dev/stderr; events {} h
 #[test]
 fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     let artifacts = Artifacts::from_environment().or_fail();
+    if let Ok(megabytes) = std::env::var("ORAMA_MEGABYTES") {
+        return measures::run(&artifacts, megabytes.parse().or_fail());
+    }
     let (published, mut owned) = (artifacts.image(Image::Published).or_fail(), boot(&artifacts, "deploy", 4));
     let _server = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
     kit::grow(&mut owned, 2, &[]);
@@ -50,7 +61,7 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     owned.wait_healthy(3);
     a_bad_version_stops_at_one_node(&mut owned);
     one_whole_version_outlasts_interruptions(&mut owned);
-    a_key_deploys_its_service_and_nothing_else(&owned);
+    a_key_deploys_its_service_and_nothing_else(&mut owned);
     let moved = change(&owned, &["move", SHOP, "--to", NODES[2]]);
     change(
         &owned,
@@ -61,6 +72,7 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     let key = add_deployer(&owned, SHOP);
     owned.orama::<Value>(&["service", "rollback", SHOP, "--yes", "--api-key-file", &key]).or_fail();
     assert_eq!(version_of(&owned, SHOP), "one");
+    assert_page_reaches_only_shop(&mut owned, &[0, 1, 2], "one");
     writer.continues_after(&owned, "a move and a rollback");
     kit::update(&owned, &published, &SHIPPED);
     writer.finish(&owned);
@@ -81,6 +93,7 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     assert_has_its_document(&owned, NODES[3], "one");
     owned.with_wallet(&["node", "leave", NODES[1], "--yes"]).or_fail();
     owned.lead_through([0, 3]);
+    assert_page_reaches_only_shop(&mut owned, &[0, 3], "one");
     removal_keeps_the_data(&mut owned);
     owned.fleet.power_cut().or_fail();
     drop(owned);
@@ -109,6 +122,7 @@ fn save(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> [Str
     let folder = owned.fleet.folder();
     let top = Layer::at(1_700_000_000)
         .program("usr/local/bin/entry.sh", ENTRY_SCRIPT)
+        .program("srv/cgi-bin/get", GET_SCRIPT)
         .file("etc/nginx/nginx.conf", NGINX_CONF.replace("VERSION", &VERSION.to_string()))
         .file(&format!("srv/item-{VERSION}"), version);
     let layers = [Layer::at(0).tree(&folder.join("base")).finish(), top.finish()];
@@ -118,12 +132,12 @@ fn save(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> [Str
     ["deploy", &image, "--name", name, "--profile", &profile, "--yes"].map(str::to_owned)
 }
 
-fn words(command: &[String]) -> Vec<&str> {
+pub fn words(command: &[String]) -> Vec<&str> {
     command.iter().map(String::as_str).collect()
 }
 
 /// Runs the command with a deployer's key, or else the wallet. Returns its answer, or all that it printed.
-fn deploy(owned: &OwnedCluster, command: &[String], key: Option<&str>) -> Result<Value, String> {
+pub fn deploy(owned: &OwnedCluster, command: &[String], key: Option<&str>) -> Result<Value, String> {
     let ended = match key {
         Some(key) => owned.orama(&[&words(command)[..], &["--api-key-file", key]].concat()),
         None => owned.with_wallet(&words(command)),
@@ -132,7 +146,7 @@ fn deploy(owned: &OwnedCluster, command: &[String], key: Option<&str>) -> Result
     ended.map_err(|error| error.to_string())
 }
 
-fn add_deployer(owned: &OwnedCluster, name: &str) -> String {
+pub fn add_deployer(owned: &OwnedCluster, name: &str) -> String {
     let key = kit::path(owned.fleet.folder(), &format!("{name}.key"));
     change(owned, &["deployer", "add", name, "ci", "--output", &key]);
     key
@@ -150,8 +164,8 @@ fn deploy_page(owned: &OwnedCluster, folder: &str, version: &str) -> Result<Valu
     deploy(owned, &save_page(owned, folder, version), None)
 }
 
-fn save_page(owned: &OwnedCluster, folder: &str, version: &str) -> [String; 7] {
-    let config = json!({ "Cmd": ["busybox", "httpd", "-f", "-p", "8000", "-h", folder], "ExposedPorts": { "8000/tcp": {} } });
+pub fn save_page(owned: &OwnedCluster, folder: &str, version: &str) -> [String; 7] {
+    let config = json!({ "Cmd": ["busybox", "httpd", "-f", "-p", "80", "-h", folder], "ExposedPorts": { "80/tcp": {} } });
     save(owned, PAGE, &config, version)
 }
 
@@ -192,7 +206,11 @@ fn a_bad_version_stops_at_one_node(owned: &mut OwnedCluster) {
         );
     };
     assert_fails(owned);
+    let profile = owned.fleet.folder().join("page.toml");
+    fs::write(&profile, fs::read_to_string(&profile).or_fail().replace("reach = []", "reach = ['shop']"))
+        .or_fail();
     deploy_page(owned, "/srv", "one").unwrap();
+    assert_page_reaches_only_shop(owned, &[0, 1, 2], "two");
     let processes = |owned: &OwnedCluster, only_page: bool| {
         let services = NODES[..3].iter().map(|node| kit::healthy(owned, node, &[PAGE]).services);
         Vec::from_iter(
@@ -212,20 +230,42 @@ fn a_bad_version_stops_at_one_node(owned: &mut OwnedCluster) {
     owned.wait_healthy(3);
 }
 
+/// Asks the instance on that node, from the node's own network.
+pub fn get_from_page(owned: &OwnedCluster, node: &Inside, path: &str) -> Result<String, String> {
+    let profile: toml::Table =
+        fs::read_to_string(owned.fleet.folder().join("page.toml")).or_fail().parse().or_fail();
+    let [.., high, low] = profile["user"]["uid"].as_integer().expect("a uid").to_be_bytes();
+    let network = node.network().map_err(|error| error.to_string())?;
+    let request = Request { method: "GET", path: &format!("/{path}"), headers: &[], body: &[] };
+    let answer = send(&network, ([250, 0, high, low], 80).into(), &request, Duration::from_secs(10));
+    answer.map(|it| it.text().into()).map_err(|error| error.to_string())
+}
+
+pub fn version_on(owned: &OwnedCluster, node: &Inside) -> Result<String, String> {
+    get_from_page(owned, node, &format!("item-{VERSION}"))
+}
+
+/// Both listen on port 80.
+fn assert_page_reaches_only_shop(owned: &mut OwnedCluster, machines: &[usize], version: &str) {
+    for &node in machines {
+        let inside = owned.fleet.machine(node).inside();
+        let get = |url: &str| get_from_page(owned, &inside, &format!("cgi-bin/get?{url}"));
+        owned.wait("the answer of shop", || {
+            get(&format!("shop.orama.internal/item-{VERSION}"))
+                .and_then(|it| if it == version { Ok(()) } else { Err(it) })
+        });
+        for other in ["nginx.orama.internal:8083", "node.orama.internal:9997", "10.0.2.2:8480"] {
+            let answer = get(other).unwrap();
+            assert!(answer.contains("Connection refused"), "{other} from {node}: {answer}");
+        }
+    }
+}
+
 /// Waits until `page` runs one of these versions on all three nodes, and no other.
-fn assert_settles_on(owned: &OwnedCluster, versions: &[&str]) {
+fn assert_settles_on(owned: &mut OwnedCluster, versions: &[&str]) {
+    let nodes = [0, 1, 2].map(|machine| owned.fleet.machine(machine).inside());
     owned.wait("one version", || {
-        let of = |node: &str| {
-            let mut curl = owned.fleet.network().command("/usr/bin/curl");
-            let (_orama, printed) = kit::connect(owned, &[PAGE, "--node", node, "--listen", "0"]);
-            kit::output(curl.args([
-                "-fsS",
-                "-m",
-                "30",
-                &format!("http://{}/item-{VERSION}", kit::listen(&printed)),
-            ]))
-        };
-        let found = NODES[..3].iter().map(|node| of(node)).collect::<Result<Vec<_>, _>>()?;
+        let found = nodes.iter().map(|node| version_on(owned, node)).collect::<Result<Vec<_>, _>>()?;
         let is_settled = found.iter().all(|it| *it == found[0]) && versions.contains(&found[0].as_str());
         if is_settled { Ok(()) } else { Err(format!("{found:?}")) }
     });
@@ -244,29 +284,25 @@ fn one_whole_version_outlasts_interruptions(owned: &mut OwnedCluster) {
     crate::providers::unlock(owned, 1, NODES[1]);
     assert_settles_on(owned, &["three"]);
 
-    let (owned, commands) = (&*owned, ["left", "right"].map(|version| save_page(owned, "/srv", version)));
+    let (shared, commands) = (&*owned, ["left", "right"].map(|version| save_page(owned, "/srv", version)));
     let ended = std::thread::scope(|scope| {
         commands
             .each_ref()
-            .map(|it| scope.spawn(move || deploy(owned, it, None)))
+            .map(|it| scope.spawn(move || deploy(shared, it, None)))
             .map(|it| it.join().unwrap())
     });
     assert!(ended.iter().any(Result::is_ok), "{ended:?}");
     assert_settles_on(owned, &["left", "right"]);
 }
 
-fn a_key_deploys_its_service_and_nothing_else(owned: &OwnedCluster) {
+fn a_key_deploys_its_service_and_nothing_else(owned: &mut OwnedCluster) {
     let key = add_deployer(owned, PAGE);
     let printed = deploy(owned, &save_page(owned, "/missing", "bad"), Some(&key)).unwrap_err();
     assert!(printed.contains("can't change directory") && printed.contains("it is withdrawn"), "{printed}");
     let five = save_page(owned, "/srv", "five");
     assert_eq!(deploy(owned, &five, Some(&key)).unwrap()["nodes"], json!(NODES[..3]));
     let looser = kit::path(owned.fleet.folder(), "looser.toml");
-    fs::write(
-        &looser,
-        fs::read_to_string(&five[5]).or_fail().replace("tcp_connect = []", "tcp_connect = [4001]"),
-    )
-    .or_fail();
+    fs::write(&looser, fs::read_to_string(&five[5]).or_fail().replace("['shop']", "['rqlite']")).or_fail();
     for (command, why) in [
         (&["deploy", &five[1], "--name", PAGE, "--profile", &looser][..], "neither its profile"),
         (&["deploy", &five[1], "--name", SHOP], "cannot deploy shop"),

@@ -12,7 +12,7 @@ use qemu_tests::publisher::Publisher;
 use qemu_tests::writer::Store as _;
 use serde_json::{Value, json};
 
-use crate::added_service::change;
+use crate::added_service::{SHIPPED, change};
 use crate::deploy::{connect, version_of};
 use crate::examples::kit::{self, NODE};
 
@@ -34,7 +34,8 @@ fn django_and_postgres_are_deployed_and_keep_their_rows() {
         ["python3.11", "python3/dist-packages/django"].map(|it| folder.join("shop/usr/lib").join(it));
     let compile = ["-m", "compileall", "-q", "--invalidation-mode", "unchecked-hash"];
     kit::output(Command::new("/usr/bin/python3").args(compile).args(libraries)).unwrap();
-    kit::boot_with_room(&mut owned, &published, &[], 1, 3);
+    kit::unpack(&folder, &SHIPPED);
+    kit::boot_with_room(&mut owned, &published, &SHIPPED, 1, 3);
     let _server = Publisher::start(owned.fleet.network(), &artifacts, &folder).or_fail();
     let registry = kit::healthy(&owned, NODE, &[]).services["registry"].pid;
     fs::write(folder.join("secret"), "a pass'word").or_fail();
@@ -43,7 +44,7 @@ fn django_and_postgres_are_deployed_and_keep_their_rows() {
     deploy_first(&owned, "db", "secret_environment.POSTGRES_PASSWORD = '${credential.password}'", "[]");
     save_django(&owned, "one");
     let more = "after = ['db']\nsecret_environment.DATABASE_PASSWORD = '${credential.password}'";
-    deploy_first(&owned, "shop", more, "[5432]");
+    deploy_first(&owned, "shop", more, "['db']");
     assert!(fs::metadata(folder.join("shop.tar")).or_fail().len() > 300_000_000);
     let (orama, documents) = connect(&owned, "shop");
     owned.wait("a row", || documents.write(1));
@@ -68,7 +69,7 @@ fn django_and_postgres_are_deployed_and_keep_their_rows() {
     machine.power_on().or_fail();
     crate::providers::unlock(&mut owned, 0, NODE);
     assert_has_its_rows(&owned);
-    kit::update(&owned, &published, &[]);
+    kit::update(&owned, &published, &SHIPPED);
     assert_has_its_rows(&owned);
 }
 
@@ -108,14 +109,13 @@ fn save_django(owned: &OwnedCluster, version: &str) {
     save(owned, "shop", &config, Layer::at(1_700_000_000).file("app/shop.py", source));
 }
 
-/// Has the command write the profile, adds `more` and the ports to connect to, and deploys it with its password.
-fn deploy_first(owned: &OwnedCluster, name: &str, more: &str, ports: &str) {
+/// Has the command write the profile, adds `more` and the services to reach, and deploys it with its password.
+fn deploy_first(owned: &OwnedCluster, name: &str, more: &str, reach: &str) {
     let [image, profile, secret] = [&format!("{name}.tar"), &format!("{name}.toml"), "secret"]
         .map(|file| kit::path(owned.fleet.folder(), file));
     let deploy = ["deploy", &image, "--name", name, "--profile", &profile, "--yes"];
     owned.with_wallet(&[&deploy[..], &["--dry-run"]].concat()).or_fail();
-    let text =
-        fs::read_to_string(&profile).or_fail().replace("tcp_connect = []", &format!("tcp_connect = {ports}"));
+    let text = fs::read_to_string(&profile).or_fail().replace("reach = []", &format!("reach = {reach}"));
     // An emulated machine takes minutes for `initdb`.
     let text = text.replace("readiness = { ", "readiness = { timeout_seconds = 600, ");
     fs::write(&profile, format!("{more}\n{text}")).or_fail();

@@ -28,7 +28,10 @@ impl SandboxLauncher {
         let image = self.facts.image_of(service).map_err(Error::other)?;
         let common =
             policy.has_secret_env().then(|| self.common(&policy)).transpose().map_err(Error::other)?;
-        let mut preparation = common.iter().fold(Preparation::new(&fitted, &variables), Preparation::common);
+        let network = self.networks.of(&policy).map_err(Error::other)?;
+        let variables = crate::service::plan::variables_of(&policy, &variables);
+        let preparation = network.iter().fold(Preparation::new(&fitted, &variables), Preparation::network);
+        let mut preparation = common.iter().fold(preparation, Preparation::common);
         if let Some(image) = &image {
             preparation = preparation.image(&image.root, &image.entrypoint);
         }

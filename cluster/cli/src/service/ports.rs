@@ -20,7 +20,9 @@ pub fn check(
     revised: &Policy,
 ) -> Result<(), Failure> {
     let shipped = resolve(&Service::default(), release, &state.cluster)?.policy;
-    let ports = |it: &Policy| (it.landlock.tcp_bind.clone(), it.firewall.clone(), it.readiness.clone());
+    let ports = |it: &Policy| {
+        (it.landlock.tcp_bind.clone(), it.firewall.clone(), it.readiness.clone(), it.client_ports())
+    };
     if ports(&shipped) == ports(revised) {
         return Ok(());
     }

@@ -174,6 +174,7 @@ impl Services {
         if !listing.ports.contains(&port) {
             return Err(OpenError::OtherPort(listing.ports.clone()));
         }
+        let port = listing.node_ports.get(&port).copied().unwrap_or(port);
         if listing.nodes.is_empty() {
             return Err(if listing.others.is_empty() {
                 OpenError::Nowhere

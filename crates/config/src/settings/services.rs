@@ -239,6 +239,7 @@ fn fixed_key(old: &Policy, new: &Policy) -> Option<&'static str> {
         ("[backup]", (&old.backup, old.backup_programs()) != (&new.backup, new.backup_programs())),
         ("the files of [root]", root_files(old) != root_files(new)),
         ("the presence of [job]", old.job().is_some() != new.job().is_some()),
+        ("the presence of [network]", old.network().is_some() != new.network().is_some()),
         ("[tls]", old.tls() != new.tls()),
     ];
     keys.into_iter().find_map(|(key, differs)| differs.then_some(key))

@@ -48,6 +48,12 @@ const REQUIRED: &[&str] = &[
     "ext4",
     "nf_tables",
     "nft_reject_inet",
+    // The networks of deployed services.
+    "veth",
+    "nft_ct",
+    "nft_nat",
+    "nft_masq",
+    "nft_chain_nat",
 ];
 
 /// Modules for hardware or firmware that a machine may lack: they refuse to load there.

@@ -103,6 +103,9 @@ pub(super) fn network(spec: &Policy) -> Vec<String> {
     if spec.namespaces.net {
         lines.push("in its own network namespace with only loopback: no traffic in or out".to_owned());
     }
+    if spec.network().is_some() {
+        lines.push("in a network of its own, with only the ways in and out that follow".to_owned());
+    }
     lines.extend(spec.openings());
     let landlock = &spec.landlock;
     let certain = match landlock.mode {

@@ -160,6 +160,12 @@ fn probes(list: &mut Findings<'_>, profile: &Profile<'_>) {
                 "remove `net = true`, or use `notify = true`",
             );
         }
+        let (Probe::Tcp(address) | Probe::Http(address)) = probe;
+        if policy.network().is_some() && !address.to_string().contains("${wg_ip}") {
+            let message =
+                format!("the {what} probe reaches a service with [network] only at its own address");
+            list.warn("unreachable-probe", span.clone(), message, "use `${wg_ip}`");
+        }
         if let (Some(ports), Some(port)) = (&policy.landlock.tcp_bind, port(probe))
             && !ports.contains(&port)
         {

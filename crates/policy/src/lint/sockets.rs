@@ -55,7 +55,7 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
 pub(super) fn uses_ip(profile: &Profile<'_>) -> bool {
     // AF_INET and AF_INET6 of linux/socket.h.
     let opens = |family| allows(profile, Sysno::socket, 0, u64::from(u32::MAX), family);
-    !profile.policy.namespaces.net && [2, 10].into_iter().any(opens)
+    !profile.policy.namespaces.net && profile.policy.network().is_none() && [2, 10].into_iter().any(opens)
 }
 
 /// The limit of open files is one of a table, and each process has its own; threads can get one.

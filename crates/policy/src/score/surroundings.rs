@@ -14,7 +14,7 @@ use crate::verdict::may;
 const WIDE: [&str; 12] =
     ["/etc", "/usr", "/var", "/home", "/root", "/run", "/opt", "/boot", "/lib", "/srv", "/mnt", "/opt/orama"];
 
-pub(super) fn checks(spec: &Spec) -> Vec<Check> {
+pub(super) fn checks(spec: &crate::Policy) -> Vec<Check> {
     let mut checks = vec![capabilities(spec), network(spec), landlock(spec), writable(spec), readable(spec)];
     checks.push(namespaces(spec));
     checks.extend(limits(spec));
@@ -40,12 +40,13 @@ fn capabilities(spec: &Spec) -> Check {
     )
 }
 
-fn network(spec: &Spec) -> Check {
+fn network(spec: &crate::Policy) -> Check {
     let any = may(&spec.seccomp, Sysno::socket, &Space::everything());
     let fenced = |ports: &Option<Vec<u16>>| ports.is_some() && spec.landlock.mode != LandlockMode::Off;
     let (bind, connect) = (fenced(&spec.landlock.tcp_bind), fenced(&spec.landlock.tcp_connect));
     let (openness, state) = match (any && !spec.namespaces.net, bind, connect) {
         (false, _, _) => (0, "none, or one of its own"),
+        (true, _, _) if spec.network().is_some() => (1, "one of its own, which reaches the named services"),
         (true, true, true) => (2, "TCP ports are listed"),
         (true, true, false) => (5, "may connect to any TCP port"),
         (true, false, true) => (4, "may listen on any TCP port"),

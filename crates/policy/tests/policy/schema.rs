@@ -81,9 +81,9 @@ fn the_documentation_is_complete() {
     assert!(validator().is_valid(&example));
     let schema = schema();
     for field in schema["properties"].as_object().expect("properties").keys() {
-        // These two exclude other sections of the example.
-        let is_apart =
-            ["job", "root"].contains(&field.as_str()) && document.contains(&format!("### `[{field}]`"));
+        // These exclude other sections of the example.
+        let is_apart = ["job", "network", "root"].contains(&field.as_str())
+            && document.contains(&format!("### `[{field}]`"));
         assert!(is_apart || example.get(field).is_some(), "the example has no `{field}`");
     }
     let definitions = schema["definitions"].as_object().expect("definitions");

@@ -119,6 +119,11 @@ pub fn warn(setup: &Setup<'_>, fence: &Fence, output: &Output) {
             "orama: WARNING: --without-limits: memory, processes, CPU and IO of this service are NOT limited",
         );
     }
+    if setup.policy.network().is_some() {
+        output.progress(
+            "orama: it shares this machine's network, so [network] and [firewall] do not limit it here",
+        );
+    }
     for missing in &fence.missing {
         output.progress(&format!("orama: this kernel's Landlock (version {}) lacks: {missing}", fence.abi));
     }
