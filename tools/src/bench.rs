@@ -7,6 +7,7 @@ mod backup;
 mod cluster;
 mod customize;
 mod debian;
+mod deploy;
 mod examples;
 mod fleet;
 mod names;
@@ -87,6 +88,8 @@ enum What {
     Backup(backup::Arguments),
     /// PostgreSQL's backup under load against `pg_dumpall | age | rclone rcat`, its memory, and the stop of a move. Needs root.
     Postgres(postgres::Arguments),
+    /// A container image and a change of it, against `podman load` and a restart. Needs root.
+    Deploy(deploy::Arguments),
     /// Connections for a service's public name, against HAProxy. Needs root, and fails when an aim is missed.
     Names,
     /// `orama image customize` against `cp`. Fails when it takes more than twice as long.
@@ -195,6 +198,10 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
             backup::run(&Workspace::find()?, arguments)?.then_some(()).ok_or(BenchError::Missed)
         }
         What::Postgres(arguments) => postgres::run(&Workspace::find()?, arguments)
+            .map_err(BenchError::Examples)?
+            .then_some(())
+            .ok_or(BenchError::Missed),
+        What::Deploy(arguments) => deploy::run(&Workspace::find()?, arguments)
             .map_err(BenchError::Examples)?
             .then_some(())
             .ok_or(BenchError::Missed),

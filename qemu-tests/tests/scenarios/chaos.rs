@@ -1,7 +1,7 @@
 //! A self-hosted cluster of processes under a seeded schedule of faults, while a client on every node writes to rqlite,
 //! and another to a service whose data has one copy. After each round the faults heal and the cluster is checked.
 //! The seed fixes the schedule, not the timing. `cargo xtask chaos` sets the variables below; without them the rounds
-//! of [`GATE`] run, a move, a restore and the loss of the store's home.
+//! of [`GATE`] run, a move, a deployment, a restore and the loss of the store's home.
 
 mod checks;
 pub mod clients;
@@ -9,6 +9,7 @@ pub mod cluster;
 mod faults;
 mod health;
 mod home;
+mod page;
 mod rotation;
 pub mod schedule;
 mod store;
@@ -36,7 +37,10 @@ fn a_cluster_keeps_its_writes_and_recovers_from_every_fault() {
             cluster.endure(seed, Schedule::new(seed, NODES).take(rounds));
         }
         let moves = Round::Move { step: 1, cuts_target: false, after_ms: 1500 };
-        cluster.endure(GATE[1].0, [moves, Round::Restore(1)].into_iter());
+        cluster.endure(
+            GATE[1].0,
+            [moves, Round::Deploy { cut: 1, after_ms: 1500 }, Round::Restore(1)].into_iter(),
+        );
         // The rounds replace a dead home from a backup. This one has none.
         cluster.replace(cluster.place_of_home(), true);
         cluster.check();
@@ -45,7 +49,7 @@ fn a_cluster_keeps_its_writes_and_recovers_from_every_fault() {
     let nodes = number("NODES").map_or(NODES, |nodes| nodes as usize);
     let mut cluster = Cluster::start("chaos", nodes);
     let end = Instant::now() + Duration::from_secs(60 * number("MINUTES").unwrap_or(1));
-    cluster.endure(seed, Schedule::new(seed, nodes).take_while(|_| Instant::now() < end));
+    cluster.endure(seed, schedule::with_deployments(seed, nodes).take_while(|_| Instant::now() < end));
     cluster.summarize();
 }
 
@@ -82,6 +86,9 @@ impl Cluster {
                 }
                 Round::Move { step, cuts_target, after_ms } => {
                     self.move_through_power_cut(step, cuts_target, Duration::from_millis(after_ms));
+                }
+                Round::Deploy { cut, after_ms } => {
+                    self.deploy_through_power_cut(cut, Duration::from_millis(after_ms))
                 }
                 Round::Succeed => self.succeed(),
                 Round::Restore(node) => self.restore_snapshot(node),

@@ -2,6 +2,7 @@
 //! give two contradicting orders on the same subject at once.
 
 mod declared;
+mod deployed;
 mod disruptions;
 mod home;
 mod members;
@@ -28,6 +29,7 @@ use crate::schedule::Dice;
 use crate::world::World;
 
 pub use declared::EXTRA;
+pub use deployed::SHOP;
 pub use mishaps::FORK_PATHS;
 
 /// How long a command waits by itself; the operator then runs it again.
@@ -61,6 +63,7 @@ actions! {
     Move = "new addresses", 2;
     MoveService = "service move", 5;
     AddService = "service add", 4;
+    Deploy = "deploy", 4;
     LostLaptop = "lost laptop", 1;
     UnattendedUpdate = "unattended update", 1;
     ForgottenPause = "forgotten pause", 1;
@@ -122,12 +125,11 @@ impl Operations {
         world.trace().coverage().declare(Kind::Operation, Operation::scheduled().map(Operation::name));
         world.trace().coverage().declare(
             Kind::Recovery,
-            members::PATHS
-                .into_iter()
-                .chain(FORK_PATHS)
-                .chain(rollout::PATHS)
-                .chain(home::PATHS)
-                .chain([WITHDRAWAL, declared::REMOVAL]),
+            members::PATHS.into_iter().chain(FORK_PATHS).chain(rollout::PATHS).chain(home::PATHS).chain([
+                WITHDRAWAL,
+                declared::REMOVAL,
+                deployed::BY_KEY,
+            ]),
         );
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (active, claimed, workers, counter) = Default::default();
@@ -175,6 +177,7 @@ impl Operations {
             Operation::MoveService => self.move_store(dice).await,
             Operation::MoveIntoUpdate => self.move_into_update(dice).await,
             Operation::AddService => self.add_and_remove(dice).await,
+            Operation::Deploy => self.deploy(dice).await,
             Operation::LostLaptop => self.lose_laptop(dice).await,
         };
         self.active.set(self.active.get() - 1);

@@ -158,6 +158,16 @@ fn services_that_were_added_to_the_running_cluster_outlast_a_power_cut_and_a_res
 }
 
 #[test]
+fn a_deployers_version_outlasts_a_power_cut_a_succession_a_rotation_and_a_join() {
+    let steps =
+        "10:deploy:1,100:power-cut-of-all-nodes:0,300:succession:1,500:rotate:1,800:enroll:2,1000:deploy:2";
+    assert_reached(
+        &play_on(3, &[steps]),
+        &["deploy", "a deployer deploys a version", "succession", "rotate", "enroll"],
+    );
+}
+
+#[test]
 fn a_restored_home_stays_closed_until_the_owner_accepts_the_loss() {
     let summary = play_on(3, &["10:recent-snapshot:3"]);
     assert_reached(&summary, &["operator accepts a restored home"]);

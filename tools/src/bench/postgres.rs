@@ -28,8 +28,8 @@ pub struct Arguments {
     runs: u32,
 }
 
-/// Returns whether every aim was met.
-pub fn run(workspace: &Workspace, arguments: &Arguments) -> Result<bool, Error> {
+/// Builds the published image with optimised programs, and returns the variables with which a scenario boots it.
+pub(super) fn process_nodes(workspace: &Workspace) -> Result<Vec<(&'static str, String)>, Error> {
     setup::ensure(For::Test)?;
     let wanted =
         Wanted { images: ["Published".into()].into(), processes: true, optimised: true, ..Wanted::default() };
@@ -40,12 +40,18 @@ pub fn run(workspace: &Workspace, arguments: &Arguments) -> Result<bool, Error> 
         ("ORAMA_TEST_DEBIAN_12", setup::debian_12_folder(workspace)),
     ];
     let folders = folders.map(|(name, folder)| (name, folder.display().to_string()));
+    Ok(folders.into_iter().chain([("ORAMA_TEST_BACKEND", "process".into())]).collect())
+}
+
+/// Returns whether every aim was met.
+pub fn run(workspace: &Workspace, arguments: &Arguments) -> Result<bool, Error> {
+    let variables = process_nodes(workspace)?;
     busy();
     println!("{:<58} {:>8} {:>8} {:>8}", "", "least", "median", "most");
     let (mut ratios, mut stops, mut peaks) = (Vec::new(), Vec::new(), Vec::new());
     for megabytes in arguments.megabytes.iter().map(u32::to_string) {
-        let mut settings = vec![("ORAMA_TEST_BACKEND", "process"), ("ORAMA_MEGABYTES", &megabytes)];
-        settings.extend(folders.iter().map(|(name, folder)| (*name, folder.as_str())));
+        let mut settings = vec![("ORAMA_MEGABYTES", megabytes.as_str())];
+        settings.extend(variables.iter().map(|(name, value)| (*name, value.as_str())));
         let runs =
             (0..arguments.runs).map(|_| TEST.run(workspace, &settings)).collect::<Result<Vec<_>, _>>()?;
         let numbers = |name| runs.iter().map(|run| run.number(name)).collect::<Result<Vec<_>, _>>();

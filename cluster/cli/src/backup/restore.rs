@@ -429,8 +429,9 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     };
     let only = Vec::from_iter(images.iter().map(|part| format!("--only {}", part.name))).join(" ");
     let resumes = |failure: Failure| {
-        failure
-            .and_then(&format!("all else is restored; repeat the command with {only}, or use `orama deploy`"))
+        failure.and_then(&format!(
+            "all else is restored; repeat the command with {only}, or deploy the images again"
+        ))
     };
     restored.extend(images::restore((&chosen, &identity), &images, &gateway, output).map_err(resumes)?);
     let mut lines = vec![format!("restored backup {} into {}", summary.id, gateway.cluster())];

@@ -43,8 +43,8 @@ fn profiles_sets_and_units_mean_the_same_in_every_encoding() {
 #[test]
 fn check_warns_of_tightened_defaults_until_the_profile_decides() {
     let place = Orama::new();
-    let old =
-        GOOD.replace("\"base\"", "\"base\", \"network\"") + "[cgroup]\npids = 9\nmemory_bytes = 1048576\n";
+    let old = GOOD.replace("\"base\"", "\"base\", \"network\"")
+        + "[cgroup]\npids = 9\nmemory_bytes = 1048576\n[landlock]\ntcp_bind = [8080]\ntcp_connect = [443]\n";
     place.file("old.toml", &old);
     let ran = place.run(&["policy", "check", "old.toml"], "");
     assert!(ran.code == 0 && ran.out.ends_with("no errors, 2 warnings\n"), "{ran:?}");

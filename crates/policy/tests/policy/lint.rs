@@ -16,15 +16,17 @@ mode = "enforce"
 sets = ["base", "network"]
 "#;
 
+const PORTS: &str = "[landlock]\ntcp_bind = [8080]\ntcp_connect = []\n";
+
 fn source(file: &str, text: impl Into<Vec<u8>>) -> Source {
     Source { file: file.to_owned(), bytes: text.into(), sets: Sets::builtin(), set: None }
 }
 
-/// Without what nearly every text here lacks, limits: they have a test of their own.
+/// Without what nearly every text here lacks, limits and port lists: they have tests of their own.
 fn short(findings: &[Finding]) -> Vec<String> {
     findings
         .iter()
-        .filter(|one| one.code != "unlimited")
+        .filter(|one| !["any-port", "unlimited"].contains(&one.code))
         .map(|one| format!("{}:{} {}", one.line, one.column, one.code))
         .collect()
 }
@@ -72,9 +74,20 @@ fn nothing_is_found_in_a_good_profile_nor_in_those_in_use() {
 }
 
 #[test]
+fn a_service_that_may_use_any_port_is_told_which_list_it_lacks() {
+    let said = |section: &str| {
+        let found = lint(&[source("p.toml", format!("{GOOD}{section}"))]);
+        found.into_iter().find(|one| one.code == "any-port").map(|one| one.message)
+    };
+    assert!(said("").unwrap().starts_with("no tcp_bind and tcp_connect:"));
+    assert!(said("[landlock]\ntcp_bind = [8080]\n").unwrap().starts_with("no tcp_connect:"));
+    assert_eq!([PORTS, "[namespaces]\nnet = true\n"].map(said), [None, None]);
+}
+
+#[test]
 fn who_has_no_limits_is_told_which() {
     let said = |section: &str| -> Vec<String> {
-        let found = lint(&[source("p.toml", format!("{GOOD}{section}"))]);
+        let found = lint(&[source("p.toml", format!("{GOOD}{PORTS}{section}"))]);
         found.into_iter().map(|one| format!("{} {}", one.code, one.suggestion.unwrap_or_default())).collect()
     };
     assert_eq!(said(""), ["unlimited [cgroup] memory_bytes and pids"]);
@@ -240,7 +253,7 @@ fn files_against_each_other() {
         let findings = lint(&[source("a.toml", GOOD), source("b.toml", second)]);
         findings
             .iter()
-            .filter(|one| one.code != "unlimited")
+            .filter(|one| !["any-port", "unlimited"].contains(&one.code))
             .map(|one| format!("{}:{}:{} {}", one.file, one.line, one.column, one.code))
             .collect::<Vec<_>>()
     };

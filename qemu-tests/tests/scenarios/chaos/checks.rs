@@ -18,6 +18,7 @@ impl Cluster {
         }
         self.no_write_is_lost();
         self.store_serves(healed);
+        self.page_has_its_version();
         self.removed_nodes_stay_out();
         self.owned.told(&format!("recovered after {} s", healed.elapsed().as_secs()));
     }

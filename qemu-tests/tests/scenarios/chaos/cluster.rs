@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::clients::{CREATE, Client, Ledger, Replica};
 use super::home::Home;
+use super::page::Page;
 use super::store::{STORE, StoreClient};
 use super::tally::Tally;
 
@@ -44,6 +45,8 @@ pub struct Cluster {
     pub members: Vec<Member>,
     /// None unless the image has the service `store`.
     pub home: Option<Home>,
+    /// None until it is deployed.
+    pub page: Option<Page>,
     /// Oldest first; their machines stay on until one is needed again.
     pub removed: VecDeque<Removed>,
     unused: Vec<usize>,
@@ -63,7 +66,8 @@ pub struct Cluster {
 impl Cluster {
     /// Healthy, with every key at its guardians, and after the first snapshot of every replica.
     pub fn start(name: &str, nodes: usize) -> Self {
-        let cluster = Self::start_with(Image::Chaos, name, nodes, |_| ());
+        let mut cluster = Self::start_with(Image::Chaos, name, nodes, |_| ());
+        cluster.deploy_first_page();
         cluster.owned.with_wallet(&["backup", "init"]).or_fail();
         cluster
     }
@@ -84,6 +88,7 @@ impl Cluster {
         let mut cluster = Self {
             members: Vec::new(),
             home: (image == Image::Chaos).then(|| Home { id: ids[0].clone(), client: StoreClient::start() }),
+            page: None,
             removed: VecDeque::new(),
             unused: (nodes..nodes + SPARE).collect(),
             ledger: Arc::default(),

@@ -17,6 +17,8 @@ pub enum Round {
     Restore(usize),
     /// The store moves `step` places on, and its target or else its source loses power so long after the command starts.
     Move { step: usize, cuts_target: bool, after_ms: u64 },
+    /// `page` gets a new version, and this node loses power so long after the command starts. See [`with_deployments`].
+    Deploy { cut: usize, after_ms: u64 },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +83,19 @@ const REPLACING_DECKS: usize = 4;
 const ROTATION_MS: usize = 10_000;
 /// A move takes about so long, likewise.
 const MOVE_MS: usize = 4_000;
+
+/// A deployment takes about so long, likewise, and follows every so many rounds.
+const DEPLOY_MS: usize = 8_000;
+const DEPLOY_EVERY: usize = 6;
+
+/// Returns the seed's rounds with deployments between them.
+pub fn with_deployments(seed: u64, nodes: usize) -> impl Iterator<Item = Round> {
+    let mut dice = Schedule::new(!seed, nodes);
+    (1..).zip(Schedule::new(seed, nodes)).flat_map(move |(number, round)| {
+        let deploy = || Round::Deploy { cut: dice.below(nodes), after_ms: dice.below(DEPLOY_MS) as u64 };
+        [Some(round), (number % DEPLOY_EVERY == 1).then(deploy)].into_iter().flatten()
+    })
+}
 
 pub struct Schedule {
     state: u64,
@@ -208,6 +223,7 @@ mod tests {
             Round::Succeed => vec!["succeed"],
             Round::Restore(_) => vec!["restore"],
             Round::Move { .. } => vec!["move"],
+            Round::Deploy { .. } => vec!["deploy"],
         }
     }
 

@@ -16,6 +16,7 @@ pub struct Tally {
     rotations: usize,
     successions: usize,
     moves: usize,
+    deployments: usize,
 }
 
 impl Tally {
@@ -33,6 +34,10 @@ impl Tally {
                 (self.moves, self.faults, self.power_cuts) =
                     (self.moves + 1, self.faults + 1, self.power_cuts + 1);
             }
+            Round::Deploy { .. } => {
+                (self.deployments, self.faults, self.power_cuts) =
+                    (self.deployments + 1, self.faults + 1, self.power_cuts + 1);
+            }
             Round::Update => self.updates += 1,
             Round::Rotate { .. } => self.rotations += 1,
             Round::Succeed => self.successions += 1,
@@ -40,12 +45,22 @@ impl Tally {
     }
 
     pub fn line(&self, writes: usize, stored: usize) -> String {
-        let Self { seeds, rounds, faults, power_cuts, replacements, updates, rotations, successions, moves } =
-            self;
+        let Self {
+            seeds,
+            rounds,
+            faults,
+            power_cuts,
+            replacements,
+            updates,
+            rotations,
+            successions,
+            moves,
+            deployments,
+        } = self;
         format!(
             "chaos passed: seeds={} rounds={rounds} faults={faults} power_cuts={power_cuts} \
              replacements={replacements} updates={updates} rotations={rotations} successions={successions} \
-             moves={moves} writes={writes} stored={stored}",
+             moves={moves} deployments={deployments} writes={writes} stored={stored}",
             seeds.len()
         )
     }

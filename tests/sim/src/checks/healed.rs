@@ -62,6 +62,15 @@ pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
         let is_declared = node.statements.get("settings").is_some_and(|(_, body)| body.contains(&table));
         let is_right = node.live.runs_extra == (is_declared && node.secrets.has_cluster_secret);
         require!(is_right, "service", [node], "{node} runs {EXTRA} or not, contrary to its settings");
+        let [named, in_use] = &node.images;
+        let wanted = named.as_ref().filter(|_| node.secrets.has_cluster_secret);
+        let is_right = (node.live.runs_shop, in_use.as_ref()) == (wanted.is_some(), wanted);
+        require!(
+            is_right,
+            "service",
+            [node],
+            "{node} has the image {in_use:?} instead of {wanted:?}, or does not run it"
+        );
     }
     let rollout = report.and_then(|report| report.rollout.as_ref());
     if !rollout.is_some_and(|it| it.releases.iter().any(|release| release.stopped.is_some())) {

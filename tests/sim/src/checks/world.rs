@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 use orama_config::grant::Keyring;
+use orama_config::settings::Document;
 use orama_keyshare::{Envelope, Holder, ShareSeal, ShareSet};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::AGENT_PORT;
@@ -19,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::image::DATA;
 use crate::ledger::{Entry, Harm, Injected, Ledger, Outcome, Request};
 use crate::machine::{Header, Machine};
-use crate::operations::EXTRA;
+use crate::operations::{EXTRA, SHOP};
 use crate::store::STORE;
 
 pub const GUARDIAN: &str = "vault-guardian";
@@ -92,6 +93,8 @@ pub struct Node {
     /// By kind: sequence number and body.
     pub statements: BTreeMap<String, (u64, String)>,
     pub finalized: Option<String>,
+    /// The image of `shop` that its settings name last, and the one that it has stored as in use.
+    pub images: [Option<String>; 2],
     pub live: Live,
 }
 
@@ -114,6 +117,7 @@ pub struct Live {
     pub services: BTreeMap<&'static str, Pid>,
     pub runs_store: bool,
     pub runs_extra: bool,
+    pub runs_shop: bool,
     /// The keys of the peers on its interface.
     pub mesh: BTreeSet<[u8; 32]>,
 }
@@ -198,6 +202,13 @@ impl Node {
             let it: OwnerStatement = serde_json::from_value(stored["statement"].take()).ok()?;
             Some((it.kind, (it.sequence, it.body)))
         };
+        let named = json("statements/settings.json").and_then(|mut stored| {
+            let settings = Document::of(&serde_json::from_value(stored["statement"].take()).ok()?).ok()?;
+            Some(settings.deployments().ok()?.get(SHOP)?.last()?.image.to_string())
+        });
+        let in_use =
+            json(&format!("profile-{SHOP}.json")).and_then(|it| Some(it["image"].as_str()?.to_owned()));
+        self.images = [named, in_use];
         self.statements = machine.volume_list("agent/statements").into_iter().filter_map(statement).collect();
         self.finalized = json("finalize.json").and_then(|json| Some(json["finalized"].as_str()?.to_owned()));
     }
@@ -372,6 +383,7 @@ impl World {
                     services: SERVICES.into_iter().filter_map(running).collect(),
                     runs_store: services.contains_key(STORE),
                     runs_extra: services.contains_key(EXTRA),
+                    runs_shop: services.contains_key(SHOP),
                     mesh: host.mesh(|mesh| mesh.iter().flat_map(|mesh| mesh.peers.keys().copied()).collect()),
                 },
                 Disk::Erased | Disk::Damaged(_) => Live::default(),

@@ -48,10 +48,14 @@ impl Operations {
         let is_stopped = move || !home.services().contains_key(STORE);
         let killed = Command { is_killed: Some(Rc::new(is_stopped)), ..Command::new(&words).once() };
         self.operator.request(request.clone(), &killed, dice).await;
-        self.publish(&self.next_version(), Goal::Updated(0), true).await?;
-        for words in [format!("node update --check {id}"), format!("node update {id} --now {WAIT}")] {
-            self.operator.complete(&Command::new(words), dice).await;
-        }
+        let version = self.next_version();
+        self.publish(&version, Goal::Updated(0), true).await?;
+        self.operator.complete(&Command::new(format!("node update --check {id}")), dice).await;
+        // The target's trial waits for the end of the move, and so would this command.
+        let has_booted =
+            Rc::new(move || target.version() == version && target.services().contains_key("gateway"));
+        let update = Command::new(format!("node update {id} --now {WAIT}")).once();
+        self.operator.run(&Command { is_killed: Some(has_booted), ..update }).await;
         let refused = self.operator.run(&Command::new(&words)).await;
         self.operator.complete(&Command::new(advice::commands(&refused.next).next()?), dice).await;
         self.update_latecomers().await?;
