@@ -319,7 +319,9 @@ async fn a_panic_during_a_trial_restores_the_old_profile_and_the_trial_is_repeat
     node.actors.panic_trials().await;
     node.runs_in("audit").await;
     node.reaches(2, Done).await;
-    assert!(!node.path(FILE).exists() && !node.has_alarm() && node.facts().trials().is_empty());
+    // A trial ends only after its outcome has been reported.
+    until("the end of the trial", || node.facts().trials().is_empty()).await;
+    assert!(!node.path(FILE).exists() && !node.has_alarm());
 
     node.hears(3, ENFORCE).await;
     node.runs_in("enforce").await;

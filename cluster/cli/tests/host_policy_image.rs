@@ -123,7 +123,10 @@ fn an_image_runs_as_under_podman_but_for_the_listed_differences() {
         rig.sandboxed(&["--credential", "token=token", "--", "sh", "-c", "echo $TOKEN"]),
         "a $ecret\n"
     );
-    rig.orama(&["check", "profile.toml"]);
+    // The launcher sets this just after the start.
+    let awaits = "for _ in $(seq 600); do grep -x 1000 /proc/$$/oom_score_adj && break; usleep 100000; done";
+    assert_eq!(rig.sandboxed(&["--credential", "token=token", "--", "sh", "-c", awaits]), "1000\n");
+    rig.orama(&["check", "--strict", "profile.toml"]);
 }
 
 /// These attempts of the hostile program succeed, and reach nothing but the service's own processes and files, or facts

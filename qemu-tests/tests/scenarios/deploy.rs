@@ -104,6 +104,7 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     new.with_wallet(&["backup", "restore", "--yes", "--file", &backup, "--from-cluster", cluster]).or_fail();
     assert_has_its_document(&new, NODES[0], "one");
     assert_eq!(version_of(&new, PAGE), "five");
+    node_js_runs_unchanged(&new);
 }
 
 fn boot(artifacts: &Artifacts, run: &str, machines: u8) -> OwnedCluster {
@@ -317,6 +318,17 @@ fn a_key_deploys_its_service_and_nothing_else(owned: &mut OwnedCluster) {
     change(owned, &["deployer", "remove", PAGE, "ci"]);
     assert!(deploy(owned, &five, Some(&key)).unwrap_err().contains("withdrawn"));
     assert_settles_on(owned, &["five"]);
+}
+
+fn node_js_runs_unchanged(owned: &OwnedCluster) {
+    const SERVER: &str = "const helper = require('child_process').execFileSync('busybox', ['echo', 'helper']);
+        const hasProcessors = require('os').cpus().length > 0;
+        require('http').createServer((_, response) => response.end(`${hasProcessors} ${helper}`)).listen(3000);";
+    fs::remove_dir_all(owned.fleet.folder().join("base")).or_fail();
+    kit::link_packages("bookworm", "nodejs,busybox", &owned.fleet.folder().join("base"));
+    let config = json!({ "Cmd": ["node", "-e", SERVER], "ExposedPorts": { "3000/tcp": {} } });
+    deploy(owned, &save(owned, "front", &config, "one"), None).unwrap();
+    assert_eq!(version_of(owned, "front").trim(), "true helper");
 }
 
 /// The disk of the home changes a file of each version, and loses power.
