@@ -239,7 +239,7 @@ pub fn get_from_page(owned: &OwnedCluster, node: &Inside, path: &str) -> Result<
     let network = node.network().map_err(|error| error.to_string())?;
     let request = Request { method: "GET", path: &format!("/{path}"), headers: &[], body: &[] };
     let answer = send(&network, ([250, 0, high, low], 80).into(), &request, Duration::from_secs(10));
-    answer.map(|it| it.text().into()).map_err(|error| error.to_string())
+    answer.map(|it| it.text()).map_err(|error| error.to_string())
 }
 
 pub fn version_on(owned: &OwnedCluster, node: &Inside) -> Result<String, String> {

@@ -112,6 +112,6 @@ fn podman(owned: &OwnedCluster, image: &str, version: &str) -> f64 {
     seconds_until(began, version, || {
         let answer =
             send(owned.fleet.network(), ([127, 0, 0, 1], 80).into(), &request, Duration::from_secs(10));
-        answer.map(|it| it.text().into()).map_err(|error| error.to_string())
+        answer.map(|it| it.text()).map_err(|error| error.to_string())
     })
 }
