@@ -7,6 +7,7 @@ mod cluster;
 mod copies;
 pub mod dismissal;
 mod interface;
+mod last_vote;
 pub mod leave;
 mod list;
 mod losses;

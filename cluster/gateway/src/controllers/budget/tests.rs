@@ -240,25 +240,6 @@ fn one_or_two_nodes_go_down_one_at_a_time() {
 }
 
 #[test]
-fn the_only_voter_leaves_once_a_replica_votes_or_none_stays() {
-    let refusal = "rqlite would have no voter, as node-10.0.0.2 does not vote yet";
-    let mut two = Cluster::new(2, 1);
-    two.refuses(1, Leave, refusal);
-    two.allows(1, Reboot);
-    two.allows(2, Leave);
-    two.status(2)["services"]["rqlite"]["voters"] = json!([id(1), id(2)]);
-    two.allows(1, Leave);
-    // Node 2 holds up the leave while it copies the data, and also while it is unreachable.
-    two.status(2)["services"]["rqlite"]["voters"] = json!([]);
-    two.service(2, "rqlite", "starting", false);
-    two.refuses(1, Leave, refusal);
-    two.statuses.remove(&2);
-    two.refuses(1, Leave, refusal);
-    two.registry.begin_leaving(&id(2), registry::Leave::Orderly, 1).unwrap();
-    two.allows(1, Leave);
-}
-
-#[test]
 fn a_service_that_is_broken_everywhere_can_be_fixed_node_by_node() {
     let mut cluster = Cluster::new(3, 3);
     (1..=3).for_each(|number| cluster.service(number, "rqlite", "running", false));

@@ -2,7 +2,6 @@
 //!
 //! * Three or more voters: a majority must stay healthy.
 //! * One or two: quorum cannot be kept, so they may go one at a time.
-//! * The only voter may not leave while a non-voter stays: promoting that node needs a leader.
 //! * No voter is healthy, as after a bad release: a majority of the machines must stay up, so that a fix can roll out.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,21 +58,9 @@ pub fn check(
         services.extend(with_voters.map(|(name, _)| name.as_str()).filter(|name| may_run(member, name)));
     }
     services.retain(|service| disruption.affects(service) && may_vote(target, service));
-    let target = target.node.node_id.as_str();
-    services.into_iter().try_for_each(|service| {
-        let groups = groups(members, |member| may_run(member, service), is_replicated, service);
-        groups.iter().try_for_each(|group| group.check(members, target, disruption))?;
-        let is_only_voter = !groups.is_empty() && groups.iter().all(|it| it.nodes.iter().eq([&target]));
-        let stays = |it: &&Member| {
-            it.node.node_id != target && !it.is_leaving && may_run(it, service) && may_have(it, service)
-        };
-        match members.values().find(stays) {
-            Some(replica) if is_only_voter && is_replicated && *disruption == Disruption::Leave => {
-                Err(format!("{service} would have no voter, as {} does not vote yet", replica.node.node_id))
-            }
-            _ => Ok(()),
-        }
-    })
+    let of = |service| groups(members, |member| may_run(member, service), is_replicated, service);
+    let mut groups = services.into_iter().flat_map(of);
+    groups.try_for_each(|group| group.check(members, &target.node.node_id, disruption))
 }
 
 fn service_of<'a>(member: &'a Member, service: &str) -> Option<&'a ServiceStatus> {
@@ -86,15 +73,6 @@ fn may_vote(member: &Member, service: &str) -> bool {
     member.status().is_none()
         || service_of(member, service)
             .is_some_and(|it| matches!(it.state, Starting | Running | Stopping | Unknown))
-}
-
-/// Whether the member is an enrolled node that may have the service. One that is silent or still booting counts.
-fn may_have(member: &Member, service: &str) -> bool {
-    let lacks_it = member.status().is_some_and(|status| {
-        matches!(status.phase, NodePhase::Running | NodePhase::Degraded)
-            && !status.services.contains_key(service)
-    });
-    member.node.role == Role::Agent && member.node.confirmed_at.is_some() && !lacks_it
 }
 
 /// Usually one. While the voters change, each view of them must keep its quorum.
@@ -123,8 +101,14 @@ fn groups<'a>(
     if !is_replicated || all.is_empty() {
         return vec![];
     }
-    let nodes: BTreeSet<&str> =
-        assigned().filter(|it| may_have(it, service)).map(|it| &*it.node.node_id).collect();
+    let may_run_it = |member: &&Member| {
+        let lacks_it = member.status().is_some_and(|status| {
+            matches!(status.phase, NodePhase::Running | NodePhase::Degraded)
+                && !status.services.contains_key(service)
+        });
+        member.node.role == Role::Agent && member.node.confirmed_at.is_some() && !lacks_it
+    };
+    let nodes: BTreeSet<&str> = assigned().filter(may_run_it).map(|it| &*it.node.node_id).collect();
     vec![Group { service, voters: nodes.len().min(VOTERS), nodes }]
 }
 

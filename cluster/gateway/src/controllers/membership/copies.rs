@@ -13,9 +13,9 @@ use orama_backup::pins::{FORMAT, Pin};
 use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 
-use super::Membership;
 use super::losses::Kind;
 use super::own_data::{self, Loss};
+use super::{Membership, last_vote};
 use crate::clients::agents::Agents;
 use crate::clients::backup::ipfs::Peer;
 use crate::clients::backup::{Endpoint, first_of};
@@ -41,6 +41,9 @@ impl Membership {
     pub async fn last_copy(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Loss>, SqlError> {
         let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
         if let Some(loss) = self.own_data_of(node, &survey).await? {
+            return Ok(Some(loss));
+        }
+        if let Some(loss) = self.last_vote_of(node, &survey).await? {
             return Ok(Some(loss));
         }
         let next =
@@ -74,6 +77,29 @@ impl Membership {
         Ok(own_data::in_doubt(&node.node_id, &others).filter(|_| is_in_doubt).or(known))
     }
 
+    /// Returns the Raft group that would have no voter left. Its replicas may not have copied all of its data yet.
+    async fn last_vote_of(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
+        // In the oldest clusters each node keeps its own data.
+        if self.store(|this| this.registry.begins()).await?.is_none() {
+            return Ok(None);
+        }
+        let may_run = self.placement().await?;
+        let members = survey.nodes.iter().zip(&survey.statuses).map(|(other, status)| last_vote::Member {
+            node_id: &other.node_id,
+            status: status.as_ref().map(|it| &it.status),
+            is_leaving: survey.leaving.contains_key(&other.node_id),
+        });
+        Ok(last_vote::lost_with(&node.node_id, &Vec::from_iter(members), may_run))
+    }
+
+    /// Returns a function that says whether a node may run a service.
+    async fn placement(self: &Arc<Self>) -> Result<impl Fn(&str, &str) -> bool, SqlError> {
+        let (settings, workers) = self
+            .store(|this| Ok((default_if_damaged(this.registry.settings())?, this.registry.workers()?)))
+            .await?;
+        Ok(move |node_id: &str, service: &str| may_run(&settings, &workers, node_id, service))
+    }
+
     /// As [`Self::last_copy`], for a node that keeps its disk but stops storing pins.
     pub async fn last_pin(
         self: &Arc<Self>,
@@ -98,10 +124,8 @@ impl Membership {
 
     async fn stranded_pin(self: &Arc<Self>, node: &Node, survey: Survey) -> Result<Option<String>, SqlError> {
         let Survey { nodes, statuses, leaving } = survey;
-        let (settings, workers) = self
-            .store(|this| Ok((default_if_damaged(this.registry.settings())?, this.registry.workers()?)))
-            .await?;
-        let runs = |node: &Node, name: &str| may_run(&settings, &workers, &node.node_id, name);
+        let may_run = self.placement().await?;
+        let runs = |node: &Node, name: &str| may_run(&node.node_id, name);
         let declared = nodes.iter().zip(&statuses).find_map(|(other, status)| {
             let mut services = status.as_ref()?.status.services.iter().filter(|(name, _)| runs(other, name));
             services.find_map(|(name, service)| {

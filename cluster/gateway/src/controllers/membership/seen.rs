@@ -28,6 +28,10 @@ impl Visits {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    pub fn of(&self, node_id: &str) -> Option<Seen> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(node_id).cloned()
+    }
+
     /// Replaces and gives the one before.
     pub fn record(&self, node_id: &str, seen: Seen) -> Option<Seen> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node_id.to_owned(), seen)

@@ -14,7 +14,9 @@ use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 
 use super::book::Outcome;
+use super::cluster::Cluster;
 use super::list;
+use super::seen::{Seen, Visits};
 use super::whereabouts::Whereabouts;
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::sql::default_if_damaged;
@@ -71,6 +73,24 @@ pub async fn visit(
         Err(error) => Outcome::Failed(error.to_string()),
     };
     (outcome, Some(answer))
+}
+
+/// Prepares a node for a list that a command sends between visits, which may be its first. A failure does not hold
+/// back that list, since it shuts out a removed node.
+pub(super) async fn prepare(
+    registry: &Arc<Registry>,
+    agents: &Agents,
+    node: &Node,
+    (cluster, visits): (&Cluster, &Visits),
+) {
+    let may_be_first = match visits.of(&node.node_id) {
+        Some(Seen::Shown { revision, .. }) => revision == 0,
+        Some(Seen::Old) => false,
+        Some(Seen::Silent(_)) | None => !cluster.last.contains_key(&node.node_id),
+    };
+    if may_be_first && let Err(why) = send_statements(registry, agents, node).await {
+        tracing::debug!(node_id = node.node_id, %why, "cannot send the settings before the peer list");
+    }
 }
 
 /// A new control-plane node starts its services with its first list, so it must know by then which of them run

@@ -72,6 +72,54 @@ async fn a_leave_that_has_begun_waits_while_the_node_has_data() {
     assert_eq!(leave(&gateway, 5, false).await.0, 200);
 }
 
+/// The status of a node whose rqlite knows these voters.
+fn with_voters(gateway: &Gateway, healthy: bool, voters: &[u8]) -> Value {
+    let voters = Vec::from_iter(voters.iter().map(|last| id(gateway, *last)));
+    json!({ "services": { "rqlite": { "state": "running", "healthy": healthy, "restarts": 0, "reason": "",
+        "seccomp": "", "voters": voters } } })
+}
+
+#[actix_web::test]
+async fn the_last_voter_is_refused_its_leave_while_a_replica_stays() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    gateway.run().await;
+    let why = format!("is the last voter of rqlite, as {} does not vote yet", id(&gateway, 6));
+    members[0].reports(with_voters(&gateway, true, &[5]));
+    // The replica has the data, is still copying it, or has missed its own removal.
+    for (healthy, voters) in [(true, &[5][..]), (false, &[]), (false, &[5, 6])] {
+        members[1].reports(with_voters(&gateway, healthy, voters));
+        assert_refused(&gateway, 5, &why).await;
+    }
+    members[1].stop().await;
+    assert_refused(&gateway, 5, &why).await;
+    assert!(members[0].commands().is_empty());
+    assert_eq!(leave(&gateway, 6, false).await.0, 200);
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+}
+
+#[actix_web::test]
+async fn the_last_voter_may_leave_nodes_that_lack_the_service() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    gateway.run().await;
+    members[0].reports(with_voters(&gateway, true, &[5]));
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+}
+
+#[actix_web::test]
+async fn a_leave_that_has_begun_waits_until_another_node_votes() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    let node_id = id(&gateway, 5);
+    gateway.registry().begin_leaving(&node_id, orama_gateway::registry::Leave::Orderly, 1).unwrap();
+    members.iter().for_each(|member| member.reports(with_voters(&gateway, true, &[5])));
+    gateway.run().await;
+    let path = format!("/v1/node/leave?node_id={node_id}");
+    let is_held = async || gateway.get(&path).await.1.to_string().contains("is the last voter").then_some(());
+    eventually("the reason", is_held).await;
+    assert!(members[0].commands().is_empty());
+    members[1].reports(with_voters(&gateway, true, &[5, 6]));
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+}
+
 #[actix_web::test]
 async fn a_leave_that_waits_for_data_does_not_end_when_the_node_reboots() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
@@ -147,13 +195,32 @@ async fn the_report_names_the_node_that_serves_unreplicated_data_even_when_it_is
     assert_eq!(gateway.get("/v1/fleet/report").await.1["data_nodes"], expected);
 }
 
-#[actix_web::test]
-async fn a_new_node_has_the_roles_and_the_settings_before_its_first_list() {
-    let (mut gateway, members) = cluster(&[5]).await;
+fn store_roles_and_settings(gateway: &Gateway) {
     let settings = Document::parse("services.db.run = false", &Document::default()).unwrap();
     gateway.registry().put_statement(&settings.draft("ours", 1, &[7; 32]).unwrap()).unwrap();
     gateway.registry().put_statement(&draft("ours", 1, &Roles::default()).unwrap()).unwrap();
+}
+
+#[actix_web::test]
+async fn a_new_node_has_the_roles_and_the_settings_before_its_first_list() {
+    let (mut gateway, members) = cluster(&[5]).await;
+    store_roles_and_settings(&gateway);
     gateway.run().await;
     told(&gateway, &members[0]).await;
     assert_eq!(members[0].first_statements(), ["roles", "settings"]);
+}
+
+#[actix_web::test]
+async fn a_new_node_has_them_also_if_a_removal_sends_its_first_list() {
+    for (path, mut order) in [("/v1/node/leave", json!({ "force": true })), ("/v1/node/revoke", json!({}))] {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        store_roles_and_settings(&gateway);
+        // Without a status, no visit sends the node anything.
+        members[0].hides_status();
+        gateway.run().await;
+        order["node_id"] = json!(id(&gateway, 6));
+        gateway.post(path, order).await;
+        assert!(members[0].last_list().is_some(), "{path}");
+        assert_eq!(members[0].first_statements()[..2], ["roles", "settings"], "{path}");
+    }
 }
