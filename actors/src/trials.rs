@@ -41,6 +41,11 @@ pub const NETWORK_TRIAL: Duration = Duration::from_secs(60);
 /// profile trial are multiples or fractions of this trial limit.
 pub const PROFILE_TRIAL: Duration = Duration::from_secs(60);
 
+const _: () = {
+    let least = orama_protocol::trials::TRIAL_NOTICE.as_secs() * turn::NOTICE_DIVISOR as u64;
+    assert!(NETWORK_TRIAL.as_secs() >= least && PROFILE_TRIAL.as_secs() >= least);
+};
+
 /// Sent when the settings actor has updated the changes that need a trial.
 #[derive(Clone, Message)]
 #[rtype(result = "()")]

@@ -43,8 +43,8 @@ impl Peers for MeshPeers {
     fn others(&self) -> Option<Vec<Ipv4Addr>> {
         // Until the custody actor has read the header, this node knows no others and would assume that it
         // goes first.
-        self.0.custody()?;
-        let node = self.0.node();
+        self.0.keys.custody()?;
+        let node = self.0.node.get();
         let stay = node.members.iter().filter(|it| it.is_node && !node.departed.contains_key(&it.node_id));
         Some(stay.map(|member| member.wg_ip).collect())
     }

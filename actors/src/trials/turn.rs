@@ -31,9 +31,9 @@ const PEER_LIMITS: u32 = 30;
 /// After this many trial limits, a network is tried even if that costs a quorum, since the change may be what
 /// repairs the cluster.
 const QUORUM_LIMITS: u32 = 10;
-/// A voter announces its trial for the trial limit divided by this, which is 20 s on a real node. That covers
-/// the gateway, which sends a disruptive command at most 18 s after it has checked for trials.
-const NOTICE_DIVISOR: u32 = 3;
+/// A voter announces its trial for the trial limit divided by this. On a real node that is the notice on which
+/// the gateway relies.
+pub(super) const NOTICE_DIVISOR: u32 = 3;
 /// The number of polls per trial limit.
 pub(super) const PAUSES: u32 = 60;
 

@@ -1,6 +1,7 @@
 //! Network and profile trials, as a node shows them to its gateway and to other nodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,6 +9,10 @@ use serde::{Deserialize, Serialize};
 use crate::agent::Status;
 use crate::profiles::ProfileInUse;
 use crate::service_data::OwnData;
+
+/// How long a voter announces a trial before it begins. A gateway that has seen no trial sends its disruptive command
+/// within this time or not at all, so the two never overlap.
+pub const TRIAL_NOTICE: Duration = Duration::from_secs(20);
 
 /// What a node tries, and may have to revert.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]

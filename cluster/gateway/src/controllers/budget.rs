@@ -31,6 +31,10 @@ pub use survey::{GUARDIAN, Survey};
 
 /// A node that is slower than this counts as down. All are asked at once.
 pub const LOOK_LIMIT: Duration = Duration::from_secs(3);
+// A trial that a voter announces after it has answered must not begin before the command arrives.
+const _: () = assert!(
+    LOOK_LIMIT.as_secs() + lease::ANSWERS_EXPIRE.as_secs() < orama_protocol::trials::TRIAL_NOTICE.as_secs()
+);
 /// Each attempt that fails was beaten by another request.
 const TRIES: usize = 8;
 

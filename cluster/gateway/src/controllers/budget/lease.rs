@@ -15,8 +15,7 @@ pub const RECORD: &str = "disruption_leases";
 const PENDING_SECONDS: u64 = 120;
 /// A node that is not healthy again after this long is no longer coming back, but simply unhealthy.
 const RETURNING_SECONDS: u64 = 300;
-/// From the poll of the nodes to the command. Together with the poll it must stay below the 20 s for which a
-/// voter announces a trial.
+/// The longest time from the end of the nodes' poll to the command.
 pub(super) const ANSWERS_EXPIRE: Duration = Duration::from_secs(15);
 /// Kept for one command that is repeated, so that the record stays small.
 const REPEATS_MAX: usize = 4;
