@@ -1,9 +1,9 @@
 //! `cargo xtask bench actors`: what an idle ServiceActor costs the agent, measured by a program of the actors' own
-//! (actors/examples/idle_actors.rs) in a release build. Fails when it is more than the issue allows.
+//! (actors/examples/idle_actors.rs) in a release build. Fails when it is more than the limit.
 
 use crate::workspace::{Workspace, cargo};
 
-/// Issue 3: a thousand ServiceActors idle, bytes each.
+/// The most bytes that each of a thousand idle ServiceActors may take.
 const LIMIT_BYTES: u64 = 30_000;
 
 #[derive(Debug, thiserror::Error)]

@@ -44,7 +44,10 @@ pub fn run<'a>(
     let mut wait = Wait::up_to(Duration::from_secs(args.wait)).every(PAUSE);
     while let Some(step) = awaited(&chosen, entry)? {
         if !wait.again(&step) {
-            let next = format!("the nodes continue by themselves; see `{}`", suggest::command(&["status"]));
+            let next = format!(
+                "the nodes continue by themselves, unless `{}` shows that they refused; then run this again",
+                suggest::command(&["status"])
+            );
             return Err(
                 Failure::new(Exit::Unfinished, format!("the recovery has not finished: {step}")).next(next)
             );

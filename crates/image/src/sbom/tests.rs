@@ -145,6 +145,19 @@ fn an_overridden_part_is_not_inherited() {
 }
 
 #[test]
+fn our_kernel_is_inherited_unless_the_image_has_that_of_another_flavour() {
+    let parts = Place::new();
+    let [ours, metal] = ["linux-source-6.12", "linux-image-6"].map(|name| debian_package(name, "1"));
+    let parts = parts.at("");
+    save("1.0", &[ours.clone()].into(), &parts).unwrap();
+    let found = |flavour, listed: &Component| {
+        inherited(&parts, &crate::parts::complete(Prebuilt::default(), &parts, flavour), &[listed]).unwrap()
+    };
+    assert_eq!(purls(&found(crate::Flavour::Cloud, &ours)), purls([&ours]));
+    assert!(found(crate::Flavour::Metal, &metal).is_empty());
+}
+
+#[test]
 fn the_versions_of_sqlite_are_those_of_the_locked_module_and_crate() {
     let locks = [include_str!("../../../../services/rqlite/go.mod"), include_str!("../../../../Cargo.lock")];
     for ([name, version, _], lock) in SQLITE.into_iter().zip(locks) {

@@ -9,7 +9,7 @@ use std::time::Instant;
 use crate::bench::samples::{aim, line, median};
 use crate::workspace::{Workspace, WorkspaceError, cargo};
 
-/// Issue 4: from WireGuard to the key.
+/// The most round trips that an unlock may take, from WireGuard to the key.
 const ROUND_TRIPS: f64 = 4.0;
 /// Each one waits for the silent guardians' time limits in the background.
 const ROUNDS_MAX: u32 = 21;

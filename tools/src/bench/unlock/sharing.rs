@@ -13,7 +13,7 @@ use vsss_rs::Gf256;
 
 use crate::bench::samples::{aim, line, median};
 
-/// K, N and how many times faster than vsss-rs issue 4 wants both halves.
+/// K, N and how many times faster than vsss-rs both halves must be.
 const SIZES: [(u8, u8, Option<f64>); 3] = [(3, 5, Some(1.0)), (84, 250, None), (128, 255, Some(10.0))];
 /// Time of one contestant in one round, at least, ns: the clock is read every so often only.
 const ROUND_NS: f64 = 200_000.0;
