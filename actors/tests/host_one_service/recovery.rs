@@ -110,6 +110,24 @@ async fn removed_voters_that_return_change_nothing_and_a_survivor_that_was_off_c
 }
 
 #[actix_rt::test]
+async fn a_replica_recovers_the_group_whose_last_voter_was_forced_out() {
+    let cluster = Rc::new(rqlite::cluster(190));
+    started(&cluster, 1).await;
+    cluster.set_members(&[1, 2]);
+    cluster.start(2, Some(JoinAs::Replica), &[]);
+    ready(&cluster, 2).await;
+    insert(&cluster, 1, 0..5).await;
+    rows(&cluster, 2, 5).await;
+    cluster.cut(1);
+    let two = Agent::start(&cluster, 2, 2);
+    let epoch = plan(&cluster, &two, &[1], 1).await;
+    two.accept(1, &statement(&cluster, &[1], epoch)).await;
+    two.raises("lost quorum and was recovered with").await;
+    insert(&cluster, 2, 5..6).await;
+    rows(&cluster, 2, 6).await;
+}
+
+#[actix_rt::test]
 async fn nothing_is_recovered_while_quorum_exists_or_can_return() {
     let cluster = Rc::new(rqlite::cluster(51));
     started(&cluster, 3).await;

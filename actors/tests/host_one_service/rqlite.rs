@@ -346,24 +346,6 @@ async fn another_node_that_leaves_takes_along_who_left_before() {
     leaves_after_another(7, false).await;
 }
 
-#[actix_rt::test]
-async fn a_replica_takes_over_from_the_last_voter_that_leaves() {
-    let cluster = Rc::new(cluster(190));
-    cluster.set_members(&[1, 2]);
-    for (node, joins) in [(1, GOES_ON), (2, Some(JoinAs::Replica))] {
-        cluster.start(node, joins, &[]);
-        super::agent::ready(&cluster, node).await;
-    }
-    write(&cluster, 1, "CREATE TABLE met (number INTEGER PRIMARY KEY)").await;
-    write(&cluster, 1, "INSERT INTO met VALUES (1)").await;
-    let leaving = [(cluster.id(1), Departure::Leaving)];
-    agent(&cluster, 2, Duration::from_secs(10)).set_members(vec![member(&cluster, 1)], leaving.into());
-    cluster.wait("the replica's lead", async || leader(&cluster, 2).await.filter(|node| *node == 2)).await;
-    cluster.cut(1);
-    write(&cluster, 2, "INSERT INTO met VALUES (2)").await;
-    rows(&cluster, 2, 2).await;
-}
-
 /// A release added the service while the node that was to bootstrap it was dead, and that node never returns.
 #[actix_rt::test]
 async fn the_next_in_turn_begins_what_nobody_has() {

@@ -83,9 +83,6 @@ impl Step<'_> {
         progress.review = Review::At(view.now + RETRY_EVERY);
         if !view.departed.is_empty() {
             if let Some(why) = self.try_removals(&view.departed)? {
-                if self.removal_awaits_promotion()? {
-                    return self.claim_vote();
-                }
                 return self.recover_with_peers_file(why);
             }
             self.state.configuration.removal_failing_since = None;
@@ -104,22 +101,6 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Returns whether a failed removal can succeed only after this node has become a voter.
-    fn removal_awaits_promotion(&self) -> Result<bool, Halt> {
-        let view = self.view;
-        // The node may be out of the group already, and then has no leader to ask.
-        if self.state.configuration.promotion != Promotion::None {
-            return Ok(true);
-        }
-        if !view.lists_voters || !view.seat.has_joined {
-            return Ok(false);
-        }
-        // Raft refuses to remove its last voter. That one must still lead, or this node could not join again.
-        let is_leaving = |node_id| view.departed.get(node_id) == Some(&Departure::Leaving);
-        Ok(self.replies.voters()?.as_ref().is_ok_and(|voters| voters.keys().all(is_leaving))
-            && self.replies.ready(std::slice::from_ref(&view.own))?[0].is_ok())
-    }
-
     pub(super) fn remove_all(&mut self, departed: &BTreeMap<String, Departure>) -> Result<(), Halt> {
         self.try_removals(departed)?.map_or(Ok(()), |why| Err(obstacle(why)))
     }
@@ -131,10 +112,6 @@ impl Step<'_> {
         let members = self.replies.members_at(&view.own)?.as_ref().map_err(obstacle)?;
         if view.seat.is_joining && view.seat.may_be_member && !members.contains_key(&view.own) {
             return Err(obstacle("this node is still joining"));
-        }
-        // A replica is out of the group for a moment during its promotion, and needs this node to return.
-        if view.lists_voters && members.keys().eq([&view.own]) && !self.staying().is_empty() {
-            return Err(obstacle("no other node has joined yet"));
         }
         self.remove_all(&[(view.own.clone(), Departure::Leaving)].into())
     }
@@ -196,14 +173,15 @@ impl Step<'_> {
     }
 
     /// Bootstraps the group if the node that was to do so left before it did. The new first node takes over
-    /// once every other node has answered with an empty member list, also one that is still leaving.
+    /// once every other node has answered with an empty member list.
     fn bootstrap_if_orphaned(&mut self) -> Result<(), Halt> {
         let view = self.view;
-        if !view.is_first || view.workers.contains(&view.own) {
+        // A node that is leaving cannot be asked, and may have the data.
+        let is_one_leaving = view.departed.values().any(|it| *it == Departure::Leaving);
+        if !view.is_first || view.workers.contains(&view.own) || is_one_leaving {
             return Ok(());
         }
-        let others = Vec::from_iter(view.others.iter().filter(|other| !view.is_gone(other)).cloned());
-        let listings = self.replies.members_at_each(&others)?;
+        let listings = self.replies.members_at_each(&self.staying())?;
         if listings.iter().all(|listing| listing.as_ref().is_ok_and(BTreeMap::is_empty)) {
             self.actions.push(Action::MarkBootstrap);
             self.log(format!("bootstrapping {} on this node: no other node has its data", view.service));

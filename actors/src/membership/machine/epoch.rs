@@ -99,8 +99,10 @@ impl Step<'_> {
         self.apply_record();
         [AlarmPrefix::QUORUM, AlarmPrefix::EPOCH].into_iter().for_each(|kind| self.alarm(kind, None));
         // Only the source node raises the alarm about the recovery. A new node that has since been given the
-        // source's id is still joining and has no earlier epoch, so it stays quiet.
-        if epoch.source == *own && (!seat.is_joining || before.epoch.is_some()) {
+        // source's id is still joining and has no earlier epoch, so it stays quiet. A replica that was being
+        // promoted is joining too, but its log names voters.
+        let has_log = self.state.replica.own.as_ref().is_some_and(|state| !state.voters.is_empty());
+        if epoch.source == *own && (!seat.is_joining || before.epoch.is_some() || has_log) {
             self.report_recovery(&epoch.voters);
         }
         Ok(record)

@@ -196,7 +196,9 @@ impl Cluster {
     }
 
     fn others(&self, own: &str) -> Vec<String> {
-        let runs = |other: &&String| *other != own && !self.is_gone(other) && !self.workers.contains(*other);
+        let runs = |other: &&String| {
+            *other != own && !self.departed.contains_key(*other) && !self.workers.contains(*other)
+        };
         self.nodes.keys().filter(runs).cloned().collect()
     }
 

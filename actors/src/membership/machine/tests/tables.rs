@@ -62,33 +62,6 @@ fn the_last_member_does_not_remove_itself() {
 }
 
 #[test]
-fn a_replica_takes_the_vote_of_the_last_voter_before_it_removes_that_one() {
-    let cases = [
-        ("Vl N", 2, 15, "MarkJoining(Voter), remove 2, Restart, remove 1"),
-        ("Vl Vl N", 3, 15, "remove 1, MarkJoining(Voter), remove 3, Restart, remove 2"),
-        // Without a leader the replica could leave the group, and never join it again.
-        ("vl N", 2, 300, ""),
-        ("Vl vl N", 3, 300, ""),
-    ];
-    check(&cases, |_| ());
-    let repeated = "MarkJoining(Voter), remove 2, MarkJoining(Voter), Restart, remove 1";
-    check(&[("Vl N", 2, 30, repeated)], |it| it.node(&id(2)).fault = Some((1, Fault::ReplyLost)));
-}
-
-#[test]
-fn the_last_voter_does_not_go_at_any_step_of_a_replicas_promotion() {
-    let duties = [Duty::Configure, Duty::Promote];
-    for done in 0..=duties.len() {
-        let mut cluster = Cluster::of("Vl N");
-        duties[..done].iter().for_each(|duty| drop(cluster.perform(&id(2), *duty)));
-        assert!(cluster.perform(&id(1), Duty::RemoveSelf).is_err(), "after {done} duties");
-        changes(&mut cluster, 2, 0);
-        cluster.perform(&id(1), Duty::RemoveSelf).unwrap();
-        assert_eq!(cluster.voters(), [id(2)].into(), "after {done} duties");
-    }
-}
-
-#[test]
 fn non_voters_claim_a_free_vote_in_turn() {
     let cases = [
         ("V V V V V N", 6, 300, ""),
@@ -152,8 +125,7 @@ fn only_the_first_node_bootstraps_and_only_if_all_others_have_nothing() {
         ("J J J", 2, 300, ""),
         ("J J j", 1, 300, ""),
         ("J J V", 1, 300, ""),
-        ("J J Vl", 1, 300, ""),
-        ("J vl", 1, 300, ""),
+        ("J Vl", 1, 300, ""),
     ];
     check(&cases, |_| ());
 }

@@ -1,7 +1,7 @@
 //! Whether a node that leaves would take the last copy of any data with it. For cluster pins it asks kubo on each node,
 //! since an allocation is no proof of a copy. Making new copies is left to ipfs-cluster.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Error};
 use std::net::SocketAddrV4;
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_backup::pins::{FORMAT, Pin};
+use orama_config::settings::Settings;
 use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 
@@ -83,21 +84,29 @@ impl Membership {
         if self.store(|this| this.registry.begins()).await?.is_none() {
             return Ok(None);
         }
-        let may_run = self.placement().await?;
+        let (settings, workers) = self.placement().await?;
         let members = survey.nodes.iter().zip(&survey.statuses).map(|(other, status)| last_vote::Member {
             node_id: &other.node_id,
             status: status.as_ref().map(|it| &it.status),
             is_leaving: survey.leaving.contains_key(&other.node_id),
+            is_worker: workers.contains(&other.node_id),
         });
-        Ok(last_vote::lost_with(&node.node_id, &Vec::from_iter(members), may_run))
+        let leave = last_vote::Leave {
+            node_id: &node.node_id,
+            members: members.collect(),
+            may_run: |node_id: &str, service: &str| may_run(&settings, &workers, node_id, service),
+        };
+        if !survey.leaving.contains_key(&node.node_id) {
+            return Ok(leave.last_vote().map(|service| last_vote::loss(service, false)));
+        }
+        let held = self.note_last_vote(node, leave.last_vote()).await?;
+        let service = held.iter().find(|service| !leave.is_handed_over(service));
+        Ok(service.map(|service| last_vote::loss(service, true)))
     }
 
-    /// Returns a function that says whether a node may run a service.
-    async fn placement(self: &Arc<Self>) -> Result<impl Fn(&str, &str) -> bool, SqlError> {
-        let (settings, workers) = self
-            .store(|this| Ok((default_if_damaged(this.registry.settings())?, this.registry.workers()?)))
-            .await?;
-        Ok(move |node_id: &str, service: &str| may_run(&settings, &workers, node_id, service))
+    /// Returns the settings and the workers, which together say where a service may run.
+    async fn placement(self: &Arc<Self>) -> Result<(Settings, BTreeSet<String>), SqlError> {
+        self.store(|this| Ok((default_if_damaged(this.registry.settings())?, this.registry.workers()?))).await
     }
 
     /// As [`Self::last_copy`], for a node that keeps its disk but stops storing pins.
@@ -124,8 +133,8 @@ impl Membership {
 
     async fn stranded_pin(self: &Arc<Self>, node: &Node, survey: Survey) -> Result<Option<String>, SqlError> {
         let Survey { nodes, statuses, leaving } = survey;
-        let may_run = self.placement().await?;
-        let runs = |node: &Node, name: &str| may_run(&node.node_id, name);
+        let (settings, workers) = self.placement().await?;
+        let runs = |node: &Node, name: &str| may_run(&settings, &workers, &node.node_id, name);
         let declared = nodes.iter().zip(&statuses).find_map(|(other, status)| {
             let mut services = status.as_ref()?.status.services.iter().filter(|(name, _)| runs(other, name));
             services.find_map(|(name, service)| {

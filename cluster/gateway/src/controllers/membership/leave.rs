@@ -166,9 +166,8 @@ impl Membership {
         let everybody = self.everybody(&own, &cluster)?;
         let nodes = cluster.agents().filter(|node| node.confirmed_at.is_some());
         let lists = nodes.filter_map(|node| Some((node, cluster.list_for(&node.node_id, &everybody).ok()?)));
-        let known = (&cluster, &self.visits);
         let send = |(node, list)| async move {
-            visit::prepare(&self.registry, agents, node, known).await;
+            visit::prepare(&self.registry, agents, node, &self.visits).await;
             drop(visit::tell(agents, node, &list).await);
         };
         stream::iter(lists).for_each_concurrent(AT_ONCE, send).await;

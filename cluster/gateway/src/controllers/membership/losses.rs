@@ -1,6 +1,7 @@
 //! What each node last said that it alone has. The registry keeps it, since a locked node no longer says so, and the
 //! leader may change meanwhile.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use orama_protocol::agent::Status;
@@ -30,7 +31,29 @@ impl Kind {
     }
 }
 
+fn last_votes_record(node: &Node) -> String {
+    format!("last-votes:{}", node.public_key)
+}
+
 impl Membership {
+    /// Adds `service` to those whose last voter this node has been since its leave began, and returns them all.
+    pub(super) async fn note_last_vote(
+        self: &Arc<Self>,
+        node: &Node,
+        service: Option<&str>,
+    ) -> Result<BTreeSet<String>, SqlError> {
+        let (record, service) = (last_votes_record(node), service.map(str::to_owned));
+        self.store(move |this| {
+            let mut all: BTreeSet<String> =
+                default_if_damaged(this.registry.record(&record))?.unwrap_or_default();
+            if service.is_some_and(|service| all.insert(service)) {
+                this.registry.set_record(&record, &all)?;
+            }
+            Ok(all)
+        })
+        .await
+    }
+
     pub(super) async fn reported_loss(self: &Arc<Self>, node: &Node) -> Result<Option<Loss>, SqlError> {
         let [fork, data] = Kind::ALL.map(|kind| kind.record(node));
         self.store(move |this| Ok(this.stored_loss(&fork)?.or(this.stored_loss(&data)?))).await
@@ -58,8 +81,13 @@ impl Membership {
     /// Best effort, since no other node will have this WireGuard key.
     pub(super) async fn forget_losses(self: &Arc<Self>, node: &Node) {
         self.forks_noted.lock().await.remove(&node.public_key);
-        for kind in Kind::ALL {
-            if let Err(error) = self.note_loss(node, kind, None).await {
+        let records = Kind::ALL.map(|kind| kind.record(node)).into_iter().chain([last_votes_record(node)]);
+        for record in records {
+            let removed = self.store(move |this| match this.registry.record_text(&record)? {
+                Some(_) => this.registry.remove_record(&record),
+                None => Ok(()),
+            });
+            if let Err(error) = removed.await {
                 tracing::debug!(node_id = node.node_id, %error, "cannot remove a record of a former node");
             }
         }

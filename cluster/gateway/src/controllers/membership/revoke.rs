@@ -57,11 +57,10 @@ impl Membership {
         for node in cluster.agents().filter(|node| node.confirmed_at.is_some()) {
             lists.push((node, cluster.list_for(&node.node_id, &everybody)?));
         }
-        let known = (&cluster, &self.visits);
         let mut answers = stream::iter(lists)
             .map(|(node, list)| async move {
                 if !is_held {
-                    visit::prepare(&self.registry, agents, node, known).await;
+                    visit::prepare(&self.registry, agents, node, &self.visits).await;
                 }
                 (node, drop_at(agents, node, list, revoked, is_held).await)
             })

@@ -14,7 +14,6 @@ use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 
 use super::book::Outcome;
-use super::cluster::Cluster;
 use super::list;
 use super::seen::{Seen, Visits};
 use super::whereabouts::Whereabouts;
@@ -28,6 +27,8 @@ use crate::registry::{Blocking as _, Registry};
 
 /// How long one request of a visit may take.
 pub const VISIT_LIMIT: Duration = Duration::from_secs(5);
+/// How long the settings may delay a list that shuts out a removed node.
+const PREPARE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A revision that outbids a forged one is at least this far above the registry's, which must not reach it by chance.
 const OUTBID_BY: u64 = 3600;
@@ -77,18 +78,12 @@ pub async fn visit(
 
 /// Prepares a node for a list that a command sends between visits, which may be its first. A failure does not hold
 /// back that list, since it shuts out a removed node.
-pub(super) async fn prepare(
-    registry: &Arc<Registry>,
-    agents: &Agents,
-    node: &Node,
-    (cluster, visits): (&Cluster, &Visits),
-) {
-    let may_be_first = match visits.of(&node.node_id) {
-        Some(Seen::Shown { revision, .. }) => revision == 0,
-        Some(Seen::Old) => false,
-        Some(Seen::Silent(_)) | None => !cluster.last.contains_key(&node.node_id),
-    };
-    if may_be_first && let Err(why) = send_statements(registry, agents, node).await {
+pub(super) async fn prepare(registry: &Arc<Registry>, agents: &Agents, node: &Node, visits: &Visits) {
+    if matches!(visits.of(&node.node_id), Some(Seen::Shown { revision: 1.., .. } | Seen::Old)) {
+        return;
+    }
+    let sent = tokio::time::timeout(PREPARE_LIMIT, send_statements(registry, agents, node)).await;
+    if let Err(why) = sent.unwrap_or_else(|_| Err("the node is too slow".into())) {
         tracing::debug!(node_id = node.node_id, %why, "cannot send the settings before the peer list");
     }
 }
