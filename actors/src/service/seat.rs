@@ -10,7 +10,7 @@ use orama_protocol::peers::VOTERS;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, write_atomically};
 
 use super::group;
-use crate::shared::facts::{Facts, LocalNode, ServicePlacement};
+use crate::shared::facts::{Departure, Facts, LocalNode, NodeFacts, ServicePlacement};
 use crate::shared::roles::NodeRoles;
 use crate::shared::state_file::read_if_present;
 
@@ -34,9 +34,15 @@ pub(super) fn choose(
     roles: &NodeRoles,
     volume_root: &Path,
 ) -> Option<JoinAs> {
-    let identity = node.get().identity?;
+    let NodeFacts { identity, departed, .. } = node.get();
+    let identity = identity?;
+    // A node that is leaving is not asked, and may have the data.
+    let may_have_data = |(node_id, how): (&String, &Departure)| {
+        *how == Departure::Leaving && placement.runs_on(node_id, &policy.name)
+    };
     let first = identity.first.filter(|_| !policy.cluster.join.is_empty())?
-        && !placement.is_worker(&identity.node_id);
+        && !placement.is_worker(&identity.node_id)
+        && !departed.iter().any(may_have_data);
     let members = placement.others_running(&policy.name);
     let first = first && members.iter().all(|member| roles.may_ask(&member.node_id, &policy.name));
     let others: Vec<Ipv4Addr> = members.iter().map(|member| member.wg_ip).collect();

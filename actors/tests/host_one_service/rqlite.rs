@@ -185,6 +185,11 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     // A node that is told to bootstrap after the first has left must join instead, if the others have data.
     assert_eq!(told_to_begin(&cluster, 4, &[2, 3]), JOINS);
     assert_eq!(told_to_begin(&cluster, 4, &[5]), GOES_ON);
+    // It also joins while a node is leaving, since that one may be the only one with data.
+    let facts = Facts::default();
+    facts.set_identity(Identity { node_id: cluster.id(4), wg_ip: cluster.ip(4), first: Some(true) });
+    facts.set_members(vec![], [(cluster.id(2), Departure::Leaving)].into());
+    assert_eq!(seat::told(&cluster.policy(4), &facts, &cluster.volume(4)), JOINS);
     write(&cluster, 3, "CREATE TABLE met (number INTEGER PRIMARY KEY)").await;
     write(&cluster, 2, "INSERT INTO met VALUES (1)").await;
     for node in [1, 2, 3] {

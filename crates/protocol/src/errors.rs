@@ -156,7 +156,7 @@ codes! {
     /// Another node's key would be left with too few guardians. Later gateways say `over_budget`.
     KeysAtRisk = "keys_at_risk", 409, Failed,
         "bring the missing nodes back and try again";
-    /// The node has the only copy of a pin, of a service's data or of some writes, or is a Raft group's last voter.
+    /// The node has the only copy of a pin, of a service's data or of some writes, or may be a Raft group's last voter.
     LastCopy = "last_copy", 409, Failed,
         "take the step that the message names; --force accepts the loss";
     /// The node is not in a phase in which it can do this.

@@ -176,10 +176,13 @@ impl Step<'_> {
     /// once every other node has answered with an empty member list.
     fn bootstrap_if_orphaned(&mut self) -> Result<(), Halt> {
         let view = self.view;
-        // A node that is leaving cannot be asked, and may have the data.
-        let is_one_leaving = view.departed.values().any(|it| *it == Departure::Leaving);
-        if !view.is_first || view.workers.contains(&view.own) || is_one_leaving {
+        if !view.is_first || view.workers.contains(&view.own) {
             return Ok(());
+        }
+        let mut leaving =
+            view.departed.keys().filter(|it| !view.is_gone(it) && !view.unassigned.contains(*it));
+        if let Some(node_id) = leaving.next() {
+            return Err(obstacle(format!("{node_id} is still leaving, and may have its data")));
         }
         let listings = self.replies.members_at_each(&self.staying())?;
         if listings.iter().all(|listing| listing.as_ref().is_ok_and(BTreeMap::is_empty)) {

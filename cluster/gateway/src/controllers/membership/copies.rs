@@ -97,9 +97,9 @@ impl Membership {
             may_run: |node_id: &str, service: &str| may_run(&settings, &workers, node_id, service),
         };
         if !survey.leaving.contains_key(&node.node_id) {
-            return Ok(leave.last_vote().map(|service| last_vote::loss(service, false)));
+            return Ok(leave.last_votes().first().map(|service| last_vote::loss(service, false)));
         }
-        let held = self.note_last_vote(node, leave.last_vote()).await?;
+        let held = self.note_last_votes(node, leave.last_votes()).await?;
         let service = held.iter().find(|service| !leave.is_handed_over(service));
         Ok(service.map(|service| last_vote::loss(service, true)))
     }

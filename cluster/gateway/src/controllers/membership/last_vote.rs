@@ -4,10 +4,11 @@
 use std::collections::BTreeSet;
 
 use orama_keyshare::printable;
-use orama_protocol::agent::{ServiceStatus, Status};
+use orama_protocol::agent::{ServiceState, ServiceStatus, Status};
 use orama_protocol::states::NodePhase;
 
 use super::own_data::Loss;
+use crate::controllers::budget::is_raft;
 
 pub(super) struct Member<'a> {
     pub node_id: &'a str,
@@ -26,8 +27,12 @@ impl<'a> Member<'a> {
         })
     }
 
+    fn service(&self, name: &str) -> Option<&'a ServiceStatus> {
+        self.status?.services.get(name)
+    }
+
     fn report(&self, service: &str) -> Option<&'a ServiceStatus> {
-        self.status?.services.get(service).filter(|report| !report.voters.is_empty())
+        self.service(service).filter(|report| !report.voters.is_empty())
     }
 
     fn votes_and_is_healthy(&self, service: &str) -> bool {
@@ -43,18 +48,29 @@ pub(super) struct Leave<'a, F> {
 }
 
 impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
-    /// Returns a service in which this node votes, and none of those that stay.
-    pub fn last_vote(&self) -> Option<&'a str> {
+    /// Returns the services that have replicas that stay, and may have no voter but this node.
+    pub fn last_votes(&self) -> BTreeSet<&'a str> {
         let statuses = self.members.iter().filter_map(|member| member.status);
-        let services: BTreeSet<&String> = statuses.flat_map(|status| status.services.keys()).collect();
-        services.into_iter().map(String::as_str).find(|service| {
-            // Another worker's word does not count here, or it could hold up every leave.
-            let votes = self.voters(service, |it| !it.is_worker || it.node_id == self.node_id);
-            let (voters, staying) = (self.voters(service, |_| true), self.staying(service));
-            votes.contains(self.node_id)
-                && !staying.is_empty()
-                && !staying.iter().any(|member| voters.contains(member.node_id))
-        })
+        let mut services =
+            BTreeSet::from_iter(statuses.flat_map(|it| it.services.keys()).map(String::as_str));
+        services.retain(|it| !self.staying(it).is_empty() && (self.votes_alone(it) || self.is_in_doubt(it)));
+        services
+    }
+
+    fn votes_alone(&self, service: &str) -> bool {
+        // A worker's word does not count against the control plane, or it could hold up every leave.
+        let is_worker = self.members.iter().any(|it| it.node_id == self.node_id && it.is_worker);
+        let voters = self.voters(service, |_| true);
+        self.voters(service, |witness| is_worker || !witness.is_worker).contains(self.node_id)
+            && !self.staying(service).iter().any(|member| voters.contains(member.node_id))
+    }
+
+    /// Returns whether this node has a replica of a group that is healthy nowhere, so that no report can be trusted.
+    fn is_in_doubt(&self, service: &str) -> bool {
+        let own =
+            self.assigned(service).find(|it| it.node_id == self.node_id).and_then(|it| it.service(service));
+        own.is_some_and(|own| is_raft(service, own) && own.state != ServiceState::Stopped)
+            && !self.assigned(service).filter_map(|it| it.service(service)).any(|it| it.healthy)
     }
 
     /// Returns whether a group that depended on this node no longer does. Missing reports prove nothing.
@@ -86,11 +102,14 @@ impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
 
 pub(super) fn loss(service: &str, has_begun: bool) -> Loss {
     let next = match has_begun {
-        // The replicas no longer join through a node that is leaving, so waiting rarely helps.
-        true => "make a backup, force the leave, and then follow docs/runbooks/quorum-lost.md",
-        false => "keep the nodes running until another one votes, or force it and lose quorum",
+        // The replicas no longer join through a node that is leaving, so waiting may not help.
+        true => {
+            "if none becomes one, make a backup, force the leave, and follow docs/runbooks/quorum-lost.md"
+        }
+        false => "wait until one is, or force it and lose quorum and what no other node has copied",
     };
-    let what = format!("is the last voter of {}: no node that stays votes yet", printable(service));
+    let what =
+        format!("may be the last voter of {}: no node that stays is a healthy voter", printable(service));
     Loss { what, next: next.into() }
 }
 
@@ -101,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_worker_holds_up_no_leave_but_its_own() {
+    fn a_worker_holds_up_the_leave_of_no_control_plane_node() {
         let status = |voters: &[&str]| -> Status {
             let db = json!({ "state": "running", "healthy": true, "restarts": 0, "reason": "", "seccomp": "",
                 "voters": voters });
@@ -119,11 +138,11 @@ mod tests {
                 is_worker: workers[index],
             };
             let members = ["a", "b"].into_iter().enumerate().map(member).collect();
-            Leave { node_id: "a", members, may_run: |_: &str, _: &str| true }.last_vote().is_some()
+            Leave { node_id: "a", members, may_run: |_: &str, _: &str| true }.last_votes().contains("db")
         };
         assert!(last_vote([false, false], [&[], &["a"]]));
         assert!(!last_vote([false, true], [&[], &["a"]]));
-        assert!(last_vote([true, true], [&["a"], &[]]));
+        assert!(last_vote([true, true], [&[], &["a"]]));
         assert!(!last_vote([true, true], [&["a"], &["a", "b"]]));
     }
 }

@@ -36,17 +36,19 @@ fn last_votes_record(node: &Node) -> String {
 }
 
 impl Membership {
-    /// Adds `service` to those whose last voter this node has been since its leave began, and returns them all.
-    pub(super) async fn note_last_vote(
+    /// Adds `services` to those whose last voter this node has been since its leave began, and returns them all.
+    pub(super) async fn note_last_votes(
         self: &Arc<Self>,
         node: &Node,
-        service: Option<&str>,
+        services: BTreeSet<&str>,
     ) -> Result<BTreeSet<String>, SqlError> {
-        let (record, service) = (last_votes_record(node), service.map(str::to_owned));
+        let (record, found) =
+            (last_votes_record(node), BTreeSet::from_iter(services.into_iter().map(str::to_owned)));
         self.store(move |this| {
-            let mut all: BTreeSet<String> =
+            let known: BTreeSet<String> =
                 default_if_damaged(this.registry.record(&record))?.unwrap_or_default();
-            if service.is_some_and(|service| all.insert(service)) {
+            let all = &known | &found;
+            if all != known {
                 this.registry.set_record(&record, &all)?;
             }
             Ok(all)

@@ -83,13 +83,17 @@ fn with_voters(gateway: &Gateway, healthy: bool, voters: &[u8]) -> Value {
 async fn the_last_voter_is_refused_its_leave_while_a_replica_stays() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
     gateway.run().await;
-    let why = "is the last voter of rqlite";
+    let why = "may be the last voter of rqlite";
     members[0].reports(with_voters(&gateway, true, &[5]));
     // The replica has the data, is still copying it, or has missed its own removal.
     for (healthy, voters) in [(true, &[5][..]), (false, &[]), (false, &[5, 6])] {
         members[1].reports(with_voters(&gateway, healthy, voters));
         assert_refused(&gateway, 5, why).await;
     }
+    // The voter has rebooted too, and its service has not come up.
+    members[0].reports(with_voters(&gateway, false, &[]));
+    assert_refused(&gateway, 5, why).await;
+    members[0].reports(with_voters(&gateway, true, &[5]));
     members[1].stop().await;
     assert_refused(&gateway, 5, why).await;
     assert!(members[0].commands().is_empty());
@@ -113,7 +117,8 @@ async fn a_leave_that_has_begun_waits_until_another_node_votes() {
     members.iter().for_each(|member| member.reports(with_voters(&gateway, true, &[5])));
     gateway.run().await;
     let path = format!("/v1/node/leave?node_id={node_id}");
-    let is_held = async || gateway.get(&path).await.1.to_string().contains("is the last voter").then_some(());
+    let is_held =
+        async || gateway.get(&path).await.1.to_string().contains("may be the last voter").then_some(());
     eventually("the reason", is_held).await;
     // The voter reboots, and the replica has missed its own removal. Neither ends the wait.
     gateway.stop().await;
@@ -121,7 +126,7 @@ async fn a_leave_that_has_begun_waits_until_another_node_votes() {
     members[1].reports(with_voters(&gateway, false, &[5, 6]));
     gateway.run().await;
     let (status, body) = leave(&gateway, 5, false).await;
-    assert!(status == 202 && body.to_string().contains("is the last voter"), "{status}: {body}");
+    assert!(status == 202 && body.to_string().contains("may be the last voter"), "{status}: {body}");
     assert!(members[0].commands().is_empty());
     members[1].reports(with_voters(&gateway, true, &[5, 6]));
     assert_eq!(leave(&gateway, 5, false).await.0, 200);
