@@ -9,6 +9,7 @@ mod health_tests;
 mod machine;
 #[cfg(test)]
 mod machine_tests;
+mod postdated;
 #[cfg(test)]
 mod scale_tests;
 mod spread;
@@ -42,6 +43,7 @@ use crate::registry::{Blocking as _, Node, Outcome, Registry, Role};
 use behind::Backlog;
 pub use commands::Obstacle;
 use machine::{Plan, Sights, View};
+use postdated::{Postdated, is_postdated};
 use spread::{FEW, Pins, Spread};
 
 /// Between two rounds, when no node shows anything new.
@@ -62,6 +64,7 @@ struct Seen {
     sights: Sights,
     waiting: BTreeMap<String, String>,
     report: RolloutReport,
+    postdated: Postdated,
 }
 
 pub struct Rollouts {
@@ -248,6 +251,12 @@ impl Rollouts {
         let decided = self
             .registry
             .read_together(&self.reads, |registry| decide(registry, &sights, &self.rules, now()))?;
+        if self.lock().postdated.has_lasted(decided.is_postdated, orama_runtime::now()) {
+            tracing::warn!(
+                "the rollout has times in the future, so its waits begin again; check the nodes' clocks"
+            );
+            self.registry.cap_rollout_times(now())?;
+        }
         match &decided.server_alarm {
             Some(text) => self.alarms.set(AlarmName::UPDATE_SERVER, text),
             None => self.alarms.clear(AlarmName::UPDATE_SERVER),
@@ -362,6 +371,7 @@ struct Decided {
     report: RolloutReport,
     server_alarm: Option<String>,
     overdue: Backlog,
+    is_postdated: bool,
     /// Of the leases that the plan was made by.
     revision: i64,
 }
@@ -419,7 +429,8 @@ fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Resu
     let view = View { now, nodes: &nodes, sights, rollout: &rollout, rules };
     let (report, server_alarm) = (view.report(), view.server_alarm());
     let overdue = view.overdue(update_backlog(registry, &view)?);
-    Ok(Decided { plan: view.plan(), report, server_alarm, overdue, revision: rollout.revision })
+    let is_postdated = is_postdated(&rollout, now);
+    Ok(Decided { plan: view.plan(), report, server_alarm, overdue, is_postdated, revision: rollout.revision })
 }
 
 /// Updates the stored list of nodes that are behind. A damaged record only restarts their timers.

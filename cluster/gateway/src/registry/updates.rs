@@ -196,6 +196,17 @@ impl Registry {
         Ok(())
     }
 
+    /// Replaces the rollout's times that are later than `now` with `now`.
+    pub(crate) fn cap_rollout_times(&self, now: i64) -> Result<(), SqlError> {
+        let cap = |sql| Statement { sql, values: vec![now.into()] };
+        self.sql.execute(&[
+            cap("UPDATE update_leases SET taken_at = ?1 WHERE taken_at > ?1"),
+            cap("UPDATE update_leases SET ended_at = ?1 WHERE ended_at > ?1"),
+            cap("UPDATE update_heard SET heard_at = ?1 WHERE heard_at > ?1"),
+        ])?;
+        Ok(())
+    }
+
     pub fn stop_release(&self, release: &str, version: &str, why: &str, now: i64) -> Result<(), SqlError> {
         self.sql.execute(&[
             Statement {

@@ -63,6 +63,7 @@ impl Health {
     pub fn see(&mut self, node_id: &str, status: Option<&Status>, now: i64) {
         let mut node = self.0.remove(node_id).unwrap_or_else(|| Watched { at: now, ..Watched::default() });
         let elapsed = (now - std::mem::replace(&mut node.at, now)).max(0);
+        node.last = node.last.map(|(text, at)| (text, at.min(now)));
         let mut crashed = vec![];
         if let Some(status) = status {
             let on_trial = status.os_update.as_ref().is_some_and(|update| update.state == UpdateState::Trial);

@@ -156,12 +156,12 @@ impl Sights {
         let before = self.troubles.remove(node_id);
         if let Some(trouble) = trouble {
             let since = before.filter(|(before, ..)| *before == trouble).map_or(now, |(_, since, _)| since);
-            self.troubles.insert(node_id.to_owned(), (trouble, since, now));
+            self.troubles.insert(node_id.to_owned(), (trouble, since.min(now), now));
         }
         let before = self.shown.remove(node_id);
         let Some(mut sight) = sight else { return false };
         let same = before.filter(|before| before.is_like(&sight));
-        sight.since = same.as_ref().map_or(sight.at, |before| before.since);
+        sight.since = same.as_ref().map_or(sight.at, |before| before.since.min(sight.at));
         let news = same.is_none_or(|before| before.is_steady() != sight.is_steady());
         self.shown.insert(node_id.to_owned(), sight);
         news

@@ -239,6 +239,42 @@ fn a_lost_node_is_forgiven_once_whichever_gateway_sees_it() {
 }
 
 #[test]
+fn times_from_a_clock_that_was_ahead_do_not_hold_up_the_rollout() {
+    let ready = format!(r#"{{"state":"ready","target":{}}}"#, serde_json::to_string(&release()).unwrap());
+    let rules = UpdatesForm::default().check().unwrap();
+    let (past, future) = (START - 3600, START + 86_400);
+    for (heard_at, taken_at, ended_at) in
+        [(past, future, None), (past, past, Some(future)), (future, past, Some(past)), (future, future, None)]
+    {
+        let registry = Registry::new(Box::new(Sqlite::in_memory())).unwrap();
+        for (node_id, last) in [("updated", 2), ("next", 3)] {
+            crate::registry::enroll_for_test(&registry, node_id, Ipv4Addr::new(10, 0, 0, last));
+        }
+        registry.hear_of_release("next", &release().sha256, heard_at).unwrap();
+        registry.take_lease("updated", &release(), None, taken_at).unwrap();
+        if let Some(at) = ended_at {
+            registry.end_lease("updated", taken_at, Outcome::Updated, at).unwrap();
+        }
+        let mut sights = Sights::default();
+        sights.see("updated", None, Some(sight(future, "2", r#"{"state":"idle"}"#)), future);
+        let mut may_go = |now: i64| {
+            sights.see("updated", None, Some(sight(now, "2", r#"{"state":"idle"}"#)), now);
+            sights.see("next", None, Some(sight(now, "1", &ready)), now);
+            let plan = decide(&registry, &sights, &rules, now).unwrap().plan;
+            plan.free > 0 && plan.room.values().any(|room| *room > 0)
+        };
+        let is_found = || decide(&registry, &Sights::default(), &rules, START).unwrap().is_postdated;
+        assert!(is_found() && !may_go(START));
+        registry.cap_rollout_times(START).unwrap();
+        assert!(!is_found());
+        let case = format!("heard {heard_at}, taken {taken_at}, ended {ended_at:?}");
+        assert_eq!(may_go(START), ended_at == Some(past), "{case}: no wait is skipped");
+        assert!((1..=20).any(|minute| may_go(START + minute * 60)), "{case}");
+        assert_eq!(registry.down_for_update().unwrap().len(), 0, "{case}");
+    }
+}
+
+#[test]
 fn a_node_that_never_gets_past_its_trial_stops_its_release() {
     let status = |state: &str| {
         let status = serde_json::json!({ "node_id": "n", "version": "2", "phase": "running", "reason": "", "healthy": true,
