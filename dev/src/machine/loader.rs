@@ -5,7 +5,7 @@ use std::fs::File;
 
 use orama_slots::boot_count::parse_name;
 use orama_slots::disk::BootDisk;
-use orama_slots::esp::Esp;
+use orama_slots::esp::{self, Esp, EspError};
 use orama_slots::{Slot, uki, verity};
 
 use crate::Failure;
@@ -25,12 +25,20 @@ pub fn choose(disk: &BootDisk) -> Result<Entry, Failure> {
     let file = files.iter().find(|file| Some(file.name.as_str()) == name).ok_or("there is no boot entry")?;
     let root = uki::root_of(|buffer, offset| esp.read_at(file, buffer, offset))?;
     let root = root.ok_or_else(|| format!("{} names no root file system", file.name))?;
-    let counted = after_a_try(&file.name);
-    if let Some(name) = &counted {
-        esp.rename(file, name)?;
-    }
+    let counted = count_try(&mut esp, file)?;
     let command_line = format!("orama.verity={}:{}:{}", root.root_hash, root.salt, root.data_blocks);
     Ok(Entry { slot: verity::find_slot(disk, &root)?, command_line, counted })
+}
+
+/// Renames the entry for this try. A power cut during an earlier rename may have left the new name taken, and then
+/// systemd-boot boots the entry without counting the try.
+fn count_try(esp: &mut Esp<'_, File>, file: &esp::Entry) -> Result<Option<String>, EspError> {
+    let Some(name) = after_a_try(&file.name) else { return Ok(None) };
+    match esp.rename(file, &name) {
+        Ok(()) => Ok(Some(name)),
+        Err(EspError::Exists { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// The newest that has tries left, or else the newest.
