@@ -91,6 +91,8 @@ pub struct Operator {
     pub world: World,
     /// Machines that have joined, and whose removal has not begun.
     pub(crate) members: Rc<RefCell<BTreeSet<usize>>>,
+    /// The machine whose removal or demotion waits for the store to move.
+    pub(crate) vacating: Rc<Cell<Option<usize>>>,
     /// The home folder on the current laptop. The wallets outlive it.
     pub(crate) home: Rc<RefCell<String>>,
     /// The number of running commands that may change the cluster.
@@ -115,6 +117,7 @@ impl Operator {
             running: Rc::default(),
             disturbed: Rc::default(),
             members: Rc::default(),
+            vacating: Rc::default(),
             is_mesh_in_use: Rc::default(),
             client: Rc::default(),
             failure: Rc::default(),
@@ -126,6 +129,12 @@ impl Operator {
     pub fn members(&self) -> Vec<Machine> {
         let members = self.members.borrow();
         self.world.in_use().into_iter().filter(|machine| members.contains(&machine.index())).collect()
+    }
+
+    /// Returns the machines that an update must reach. The store moves only between nodes that run the same release.
+    pub(crate) fn to_update(&self) -> Vec<Machine> {
+        let is_wanted = |it: &Machine| self.is_member(it) || self.vacating.get() == Some(it.index());
+        self.world.in_use().into_iter().filter(is_wanted).collect()
     }
 
     pub fn is_member(&self, machine: &Machine) -> bool {

@@ -87,9 +87,11 @@ impl Operations {
             }
             self.world.wait(Duration::MAX, LOOK_EVERY, || self.is_free(Subject::Home)).await;
             let _claim = self.claim_now(Subject::Home);
+            self.operator.vacating.set(Some(index));
             if is_home() && self.relocate(dice).await.is_some() {
                 self.world.trace().coverage().reach(Kind::Recovery, MOVES_FIRST);
             }
+            self.operator.vacating.set(None);
             self.world.sim().sleep(dice.span(1, 10)).await;
         }
     }

@@ -102,7 +102,7 @@ impl Operations {
     async fn finalize(&self, version: String, dice: &mut Dice) -> Option<()> {
         let (operator, request) = (self.operator.clone(), Request::Finalize { version: version.clone() });
         let command = Command::new(format!("release finalize {version} --yes"))
-            .unless(move |_| operator.members().iter().any(|it| it.version() != version));
+            .unless(move |_| operator.to_update().iter().any(|it| it.version() != version));
         while !self.operator.request(request.clone(), &command, dice).await.is_ok() {
             self.update_latecomers().await?;
         }

@@ -86,7 +86,7 @@ impl<'a> Rollout<'a> {
                 (self.active, self.skipped) = (sim.now(), None);
             }
             if let Some(mut report) = self.operator.report().await {
-                let members = Vec::from_iter(self.operator.members().iter().filter_map(node_id));
+                let members = Vec::from_iter(self.operator.to_update().iter().filter_map(node_id));
                 report.nodes.retain(|node| members.contains(&node.node_id));
                 let (updated, behind): (Vec<_>, Vec<_>) =
                     report.nodes.iter().partition(|it| self.has_passed(it));
