@@ -36,7 +36,7 @@ pub(super) fn choose(
 ) -> Option<JoinAs> {
     let NodeFacts { identity, departed, .. } = node.get();
     let identity = identity?;
-    // A node that is leaving is not asked, and may have the data.
+    // The check for existing data skips leaving nodes, so this node must not bootstrap while one runs the service.
     let may_have_data = |(node_id, how): (&String, &Departure)| {
         *how == Departure::Leaving && placement.runs_on(node_id, &policy.name)
     };

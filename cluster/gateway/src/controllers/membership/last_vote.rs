@@ -48,7 +48,7 @@ pub(super) struct Leave<'a, F> {
 }
 
 impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
-    /// Returns the services that have replicas that stay, and may have no voter but this node.
+    /// Returns the services whose remaining replicas could be left without a voter if this node leaves.
     pub fn last_votes(&self) -> BTreeSet<&'a str> {
         let statuses = self.members.iter().filter_map(|member| member.status);
         let mut services =
@@ -65,7 +65,8 @@ impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
             && !self.staying(service).iter().any(|member| voters.contains(member.node_id))
     }
 
-    /// Returns whether this node has a replica of a group that is healthy nowhere, so that no report can be trusted.
+    /// Returns whether this node runs the Raft service and no replica is healthy. Every reported list of voters may
+    /// then be out of date.
     fn is_in_doubt(&self, service: &str) -> bool {
         let own =
             self.assigned(service).find(|it| it.node_id == self.node_id).and_then(|it| it.service(service));

@@ -7,7 +7,7 @@ use crate::registry::Rollout;
 
 /// A time that is at most this many seconds ahead is simply waited for, since gateways' clocks differ a little.
 const SKEW: i64 = 60;
-/// This gateway's own clock may be the wrong one, and has this long to be corrected.
+/// How long a stored time must stay in the future before it is replaced. This gateway's own clock may be behind.
 const PATIENCE: Duration = Duration::from_secs(5 * 60);
 
 pub fn is_postdated(rollout: &Rollout, now: i64) -> bool {
@@ -15,7 +15,7 @@ pub fn is_postdated(rollout: &Rollout, now: i64) -> bool {
     leases.chain(rollout.heard.values().map(|(_, at)| *at)).any(|at| at > now + SKEW)
 }
 
-/// Since when the rollout has had such a time, by the monotonic clock.
+/// The instant since which every round has found a stored time in the future.
 #[derive(Default)]
 pub struct Postdated(Option<Instant>);
 
