@@ -3,7 +3,8 @@
 //! `/members`, which needs no token.
 //!
 //! The owner's own signature is accepted from any peer. An admission by invite is countersigned before the
-//! enrollment ends, so it does not prove that its machine ever joined, and peers must also vouch for it.
+//! enrollment ends, so it does not prove that its machine ever joined. Peers must also vouch for it, unless
+//! the owner has since promoted that machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -14,6 +15,7 @@ use actix::Message;
 use orama_keyshare::K_MIN;
 use orama_mesh::PublicKey;
 use orama_protocol::peers::{Dismissal, PEERS_MAX, Peer, PeerList};
+use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::routes::MEMBERS;
 use orama_volume::vault::{AGENT_DIRECTORY, VaultError, read_bounded, write_atomically};
 use orama_wallet::invite::is_for_worker;
@@ -24,7 +26,7 @@ use super::peers::{Merged, as_listed};
 use super::{CustodyActor, Feed};
 use crate::describe;
 use crate::shared::admission::{Door, is_by_invite};
-use crate::shared::facts::{ClusterMembership, Facts, KeyReports, LocalNode, ServicePlacement};
+use crate::shared::facts::{ClusterMembership, Facts, KeyReports, LocalNode, ServicePlacement, Statements};
 use crate::shared::peers::{RoundRobin, request};
 use crate::shared::supervise::Link;
 
@@ -67,9 +69,13 @@ pub(super) enum Informant {
     /// A control-plane node, by ID. It is trusted because it holds this node's token and could send a list
     /// anyway.
     ControlPlane(String),
-    /// A worker, with the control-plane machines that enough workers agree on. Once accepted, those machines
-    /// report the remaining members.
-    Worker(Machines),
+    /// A worker, which can introduce control-plane machines. Once accepted, those report the remaining members.
+    Worker {
+        /// The machines with a control-plane admission that enough workers agree on.
+        confirmed: Machines,
+        /// The owner's roles, which name the machines that were promoted.
+        roles: Roles,
+    },
     Other,
 }
 
@@ -92,9 +98,7 @@ impl Informant {
     /// outdated, which it cannot tell from unreachable. So it also trusts K workers that agree, as many as
     /// can unlock it, or a single worker if no control-plane node is a member any more.
     fn of(
-        node: &LocalNode,
-        keys: &KeyReports,
-        placement: &ServicePlacement,
+        Inputs { node, keys, placement, statements, .. }: &Inputs,
         node_id: &str,
         peers: &[Peer],
         named: &mut Named,
@@ -111,7 +115,10 @@ impl Informant {
         let k = keys.custody().map_or(0, |(custody, _)| custody.k).max(K_MIN);
         let needed = if has_control_plane { k.into() } else { 1 };
         let is_confirmed = |one: &&(_, _)| named.values().filter(|it| it.contains(*one)).count() >= needed;
-        Self::Worker(named.get(node_id).into_iter().flatten().filter(is_confirmed).cloned().collect())
+        Self::Worker {
+            confirmed: named.get(node_id).into_iter().flatten().filter(is_confirmed).cloned().collect(),
+            roles: statements.latest::<Roles>().map(|accepted| accepted.body).unwrap_or_default(),
+        }
     }
 
     /// Removes duplicate keys from `named`, and the invited machines for which this informant may not vouch.
@@ -121,7 +128,10 @@ impl Informant {
             _ if has_gateway => false,
             // Require a stored admission: without one, a worker would be mistaken for a control-plane node.
             Self::ControlPlane(id) => stored.iter().any(|peer| peer.node_id == *id),
-            Self::Worker(confirmed) => control_plane_machine(peer).is_some_and(|it| confirmed.contains(&it)),
+            Self::Worker { confirmed, roles } => {
+                roles.of(&peer.node_id, &peer.public_key) == Some(NodeRole::ControlPlane)
+                    || control_plane_machine(peer).is_some_and(|it| confirmed.contains(&it))
+            }
             Self::Other => false,
         };
         // Bound the work first, since parsing an invite costs a public key recovery.
@@ -198,12 +208,13 @@ struct Inputs {
     membership: ClusterMembership,
     keys: KeyReports,
     placement: ServicePlacement,
+    statements: Statements,
 }
 
 impl From<Feed> for Inputs {
     fn from(Feed { custody, facts }: Feed) -> Self {
-        let Facts { node, membership, keys, placement, .. } = facts;
-        Self { custody, node, membership, keys, placement }
+        let Facts { node, membership, keys, placement, statements, .. } = facts;
+        Self { custody, node, membership, keys, placement, statements }
     }
 }
 
@@ -240,7 +251,7 @@ async fn learn(inputs: &Inputs, address: Ipv4Addr, from: &str, named: &mut Named
     let taken = inputs.custody.ask(PeerDismissals(dismissals)).await;
     taken.map_err(|error| describe(&error))?.map_err(|problem| describe(&problem))?;
     let members: Vec<_> = entries.into_iter().map(|it| it.peer).filter(|peer| !peer.leaving).collect();
-    let informant = Informant::of(&inputs.node, &inputs.keys, &inputs.placement, from, &members, named);
+    let informant = Informant::of(inputs, from, &members, named);
     let taken = inputs.custody.ask(PeerMembers(members, informant)).await;
     taken.map_err(|error| describe(&error))?.map_err(|problem| describe(&problem))
 }

@@ -11,9 +11,11 @@ use actix_web::{App, HttpResponse, HttpServer, web};
 use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{PeersProblem, SetPeers, newcomers};
 use orama_actors::update;
+use orama_config::statement::{Authority, draft};
 use orama_mesh::PeerStatus;
 use orama_protocol::node_id;
 use orama_protocol::peers::{Dismissal, Endpoints, HEARD_PATH, Peer, PeerEndpoint, PeerList};
+use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::update::RELEASE_PORT;
 use orama_volume::vault::Vault;
 use orama_volume::{DataVolume as _, DirectoryVolume, Probe};
@@ -282,6 +284,30 @@ async fn as_many_workers_as_unlock_a_node_stand_in_for_a_control_plane_that_is_d
     liar.twice_more().await;
     liar.twice_more().await;
     assert!(!has(&rebooted, 156) && !has(&rebooted, 157));
+}
+
+#[actix::test]
+async fn one_worker_introduces_an_invited_worker_that_the_owner_has_promoted() {
+    let (node, guardians, base) = enrolled().await;
+    send(&node, list(1, &[admitted(160), invited(161, true)], &[])).await.unwrap();
+    let worker = serve_members(161, json!([162, 163, 164, 165].map(|last| invited(last, true))));
+    let mut roles = Roles::default();
+    roles.set(&node_id(ip(162)), &key(162).to_string(), NodeRole::ControlPlane);
+    roles.set(&node_id(ip(163)), &key(163).to_string(), NodeRole::Worker);
+    // An earlier machine had this id.
+    roles.set(&node_id(ip(164)), &key(99).to_string(), NodeRole::ControlPlane);
+
+    let rebooted = boot(base.path(), &guardians, true);
+    let statements = rebooted.registry.facts.statements();
+    statements.attach(base.path().join("mounted"), Authority::Gateway);
+    until("the record is read", || rebooted.registry.facts.custody().is_some()).await;
+    rebooted.wait_for(Phase::Running, orama_testing::wait::LIMIT).await;
+    statements.accept(draft("cluster", 1, &roles).unwrap()).await.unwrap();
+    ask_peers(&rebooted);
+    until("it knows the promoted node", || has(&rebooted, 162)).await;
+    worker.twice_more().await;
+    assert_eq!([163, 164, 165].map(|last| has(&rebooted, last)), [false; 3]);
+    assert!(!rebooted.registry.facts.is_worker(&node_id(ip(162))));
 }
 
 /// Stands in for the guardian with this index, and reports a false endpoint for 127.0.0.11.

@@ -57,7 +57,8 @@ impl<'a> Plan<'a> {
             return Err(refuse(
                 Exit::NotFound,
                 &format!("{node_id} is not a node of this cluster, as far as {} knows", survey.node_id),
-                "check --keep and --lost; if it joined while that node was off, try again in a few minutes",
+                "check --keep and --lost; if it joined while that node was off, try again in a few minutes, or give \
+                 another survivor's file with --at",
             ));
         }
         if let Some(node_id) = keep.iter().find(|node_id| lost.contains(node_id)) {
