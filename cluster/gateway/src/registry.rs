@@ -52,6 +52,7 @@ pub use excerpt::Excerpt;
 pub(crate) use fence::Fence;
 pub use labels::LabelsRefused;
 pub use leader::{LeaderLease, Turn};
+pub(crate) use membership::only_data_record;
 pub use membership::{Custodies, Leave, Leaving};
 pub use node_keys::Scope;
 pub use nodes::{Failure, NodeKey};

@@ -247,6 +247,11 @@ codes! {
     NodeTimeout = "node_timeout", 504, Unreachable,
         "check at its provider that the node is on, at the public address in `orama node list`; see \
          docs/runbooks/node-unreachable.md";
+
+    // Later codes come last, so that the released ones keep their discriminants.
+    /// The settings would send a service's data to a node that is leaving or has left.
+    NodeLeaving = "node_leaving", 409, Failed,
+        "choose another node; `orama status` shows which are leaving";
 }
 
 impl ErrorCode {

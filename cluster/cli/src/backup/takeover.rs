@@ -55,10 +55,11 @@ impl Inheritance {
         let (mut homes, mut former_homes) = (BTreeMap::new(), BTreeMap::new());
         for (name, former) in only_copies(parts, &chosen.backup.summary().gaps) {
             let running = holders(&state, name).into_iter().filter(|(_, profile)| profile.run);
-            let running = Vec::from_iter(running.filter_map(|(id, _)| address_of(id)));
-            let home = running.iter().find(|node| **node == former).or(running.iter().min());
+            let running = running.filter_map(|(id, _)| address_of(id));
             if policies.iter().any(|policy| policy.name == name && policy.state() == State::OneCopy) {
-                homes.extend(home.map(|home| (name.to_owned(), *home)));
+                let leaving = homes::leaving(gateway)?;
+                let home = running.min_by_key(|it| (leaving.contains(&node_id(*it)), *it != former, *it));
+                homes.extend(home.map(|home| (name.to_owned(), home)));
                 former_homes.insert(name.to_owned(), node_id(former));
             }
         }

@@ -1,7 +1,7 @@
 //! Where each service's own data is, as the nodes report it, and the settings that give it another home. It also
 //! refuses any other change of the settings that would run a service away from its data.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use orama_config::settings::homes::Home;
@@ -16,9 +16,9 @@ use super::services::release_policies;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
-use crate::suggest;
 use crate::text::printable;
 use crate::wait::Wait;
+use crate::{fleet, suggest};
 
 /// The time in which a node that has got the settings must use them.
 const SETTINGS_LIMIT: Duration = Duration::from_secs(60);
@@ -42,6 +42,12 @@ pub fn survey(gateway: &Gateway, state: &ClusterStatements) -> BTreeMap<String, 
         }
     }
     found
+}
+
+/// Returns the ids of the nodes that are leaving. The gateway refuses a new home on them.
+pub fn leaving(gateway: &Gateway) -> Result<BTreeSet<String>, Failure> {
+    let report = super::nodes(gateway)?;
+    Ok(fleet::nodes(&report).filter(|node| node.leaving).map(|node| node.node_id.clone()).collect())
 }
 
 /// Returns a record that names this node's machine. The generation is the sequence number of its settings.
@@ -75,8 +81,7 @@ pub fn await_record(
 
 /// Returns the profiles of the cluster's releases. One that cannot be read is left out with a warning.
 pub fn policies(gateway: &Gateway, state: &ClusterStatements, output: &Output) -> Vec<Policy> {
-    let names =
-        std::collections::BTreeSet::from_iter(state.nodes.values().flat_map(|node| node.profiles.keys()));
+    let names = BTreeSet::from_iter(state.nodes.values().flat_map(|node| node.profiles.keys()));
     let read = names.into_iter().flat_map(|name| release_policies(gateway, state, name));
     read.filter_map(|policy| policy.map_err(|failure| output.warning(failure.what())).ok()).collect()
 }

@@ -123,9 +123,9 @@ fn check_name(file: &ProfileFile<'_>, state: &ClusterStatements) -> Result<(), F
         .next("try again when it uses the latest settings"))
 }
 
-/// Returns a record for the first node that answers and is to run the service, beside the data that it follows if
-/// possible. The service starts there with an empty folder. A signed record spares the nodes from agreeing on a home,
-/// and overrides that of an earlier service with this name.
+/// Returns a record for the first node that answers and is to run the service. It prefers one that stays in the cluster,
+/// and then one with the data that the service follows. The service starts there with an empty folder. A signed record
+/// spares the nodes from agreeing on a home, and overrides that of an earlier service with this name.
 fn first_home(
     policy: &Policy,
     after: &Document,
@@ -137,9 +137,10 @@ fn first_home(
     let has_data = |id: &String| {
         policy.after.iter().any(|it| known.get(it).is_some_and(|it| it.home.as_ref() == Some(id)))
     };
+    let leaving = homes::leaving(gateway)?;
     let placed = state.nodes.keys().filter(|id| homes::runs(&settings, state, id, name));
     let first = placed
-        .min_by_key(|id| (!has_data(id), homes::is_worker(state, id), address_of(id)))
+        .min_by_key(|id| (leaving.contains(*id), !has_data(id), homes::is_worker(state, id), address_of(id)))
         .ok_or_else(|| {
             Failure::new(Exit::Unreachable, format!("cannot add {name}: no node that is to run it answers"))
                 .next("name its home with --node")

@@ -5,6 +5,7 @@
 //! so the cluster can never store both.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -69,6 +70,8 @@ struct Change<'a> {
     wallet: (&'a WalletArgs, OnceCell<Wallet>),
     name: &'a str,
     target: String,
+    /// The nodes that are leaving.
+    leaving: BTreeSet<String>,
     /// The state of the cluster when the command began, or last looked.
     state: ClusterStatements,
     policies: Vec<Policy>,
@@ -104,10 +107,13 @@ pub fn move_to(args: &MoveArgs, gateway: &Gateway, output: &Output) -> Result<()
     if source == target {
         change.stay(args.consent)?;
     } else {
+        change.check_stays(&source)?;
         change.check_releases(&source)?;
         change.check_version(&source)?;
+        let erased =
+            if change.leaving.contains(&source) { ", which then erases its copy and leaves" } else { "" };
         args.consent.ask(&format!(
-            "{name} stops briefly, and then runs only on {target}, with its data from {source}"
+            "{name} stops briefly, and then runs only on {target}, with its data from {source}{erased}"
         ))?;
         let request = MoveRequest::new(name.into(), source, target.clone());
         // A worker may fetch the image only once the stop has assigned it the service.
@@ -125,7 +131,9 @@ pub fn move_to(args: &MoveArgs, gateway: &Gateway, output: &Output) -> Result<()
     lines.extend(stop.map(|stop| format!("it was stopped for {:.1} s", stop.as_secs_f64())));
     let home = config::document(&statement::state(gateway)?)?.homes().remove(name);
     let former = home.as_ref().and_then(|home| Some((home.moved_from.clone()?, home.former_copy())));
-    if let Some((node, copy)) = former.as_ref().filter(|_| stop.is_some()) {
+    if let Some((node, copy)) =
+        former.as_ref().filter(|(node, _)| stop.is_some() && !change.leaving.contains(node))
+    {
         let delete = suggest::command(&["service", "set-aside", name, "--node", node, "--delete", copy]);
         lines.push(format!("{node} keeps its old copy; when you have checked the data, run `{delete}`"));
     }
@@ -162,7 +170,17 @@ impl<'a> Change<'a> {
                 .next("see `orama service status`; place other services with `orama service enable SERVICE`")
         })?;
         let (policies, wallet) = (homes::policies(gateway, &state, output), (wallet, OnceCell::new()));
-        Ok(Self { gateway, output, wallet, name, target, state, policies, data })
+        Ok(Self {
+            gateway,
+            output,
+            wallet,
+            name,
+            target,
+            leaving: homes::leaving(gateway)?,
+            state,
+            policies,
+            data,
+        })
     }
 
     fn is_per_node(&self) -> bool {
@@ -187,7 +205,7 @@ impl<'a> Change<'a> {
                     format!("if it never ran, run `{enable}`"),
                 )
             }
-            Some(home) if self.data.is_home_gone => {
+            Some(home) if self.data.is_home_gone && !self.is_still_home(&home) => {
                 (Exit::Failed, format!("its home, {home}, is gone"), restore)
             }
             Some(home) if !self.state.nodes.contains_key(&home) => {
@@ -199,6 +217,13 @@ impl<'a> Change<'a> {
         Err(Failure::new(exit, format!("{doing}: {why}")).next(next))
     }
 
+    /// The other nodes take a home for gone once its leave has begun, but the leave waits until its data has moved.
+    fn is_still_home(&self, node_id: &str) -> bool {
+        let own = || homes::status(self.gateway, node_id).ok()?.own_data?.remove(self.name);
+        self.state.nodes.contains_key(node_id)
+            && own().is_some_and(|own| own.home.as_deref() == Some(node_id) && !own.is_home_gone)
+    }
+
     /// Another release's program may not read the data.
     fn check_releases(&self, source: &str) -> Result<(), Failure> {
         let version = |id: &str| Some(&self.state.nodes.get(id)?.release.as_ref()?.version);
@@ -207,12 +232,27 @@ impl<'a> Change<'a> {
         }
         let what = format!("cannot move {}: {source} and {} run different releases", self.name, self.target);
         // The update waits for a home whose service is stopped.
+        let cancel = self.cancel_step(source)?;
+        Err(Failure::new(Exit::Failed, what).next(format!("{cancel}finish the update, then try again")))
+    }
+
+    /// The gateway would refuse the settings too, but only after the data has been copied.
+    fn check_stays(&self, source: &str) -> Result<(), Failure> {
+        if !self.leaving.contains(&self.target) {
+            return Ok(());
+        }
+        let what = format!("cannot move {}: {} is leaving", self.name, self.target);
+        Err(Failure::new(Exit::Failed, what)
+            .next(format!("{}choose another node", self.cancel_step(source)?)))
+    }
+
+    /// Returns the first part of a next step, which is empty unless a move has stopped the service.
+    fn cancel_step(&self, source: &str) -> Result<String, Failure> {
         let home = config::signed(&self.state)?.homes().remove(self.name);
-        let cancel = home.and_then(|home| home.moving_to).map_or(String::new(), |_| {
+        Ok(home.and_then(|home| home.moving_to).map_or(String::new(), |_| {
             let command = suggest::command(&["service", "move", self.name, "--to", source]);
             format!("cancel the interrupted move with `{command}`, ")
-        });
-        Err(Failure::new(Exit::Failed, what).next(format!("{cancel}finish the update, then try again")))
+        }))
     }
 
     /// The target takes the last version of a deployed service without a trial.

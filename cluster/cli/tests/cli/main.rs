@@ -13,6 +13,7 @@ mod environments;
 mod errors;
 mod failover;
 mod genesis;
+mod homes;
 mod invites;
 mod manage;
 mod mesh;

@@ -15,6 +15,7 @@ use crate::controllers::alarms::Alarms;
 use crate::controllers::budget::{Budget, Disruption};
 use crate::controllers::membership::Membership;
 use crate::controllers::membership::leave::FinishError;
+use crate::controllers::statements::Statements;
 use crate::registry::{Blocking as _, Leave, Registry, Role};
 
 /// How long an order waits for the others to move their shares, so that a caller who knows only one answer gets
@@ -59,6 +60,7 @@ pub async fn order(
     if !asked.force {
         super::backup::refuse_while_behind(registry).await?;
     }
+    let _pending = request::data::<Statements>(&request)?.expect_leave(&node);
     let begun = membership.leaving(&node).await?.is_some();
     if !asked.force
         && !begun

@@ -74,6 +74,7 @@ impl From<SubmitError> for ApiError {
         let code = match &error {
             SubmitError::Refused(refusal) => ErrorCode::of_statement(refusal.status()),
             SubmitError::Settings(_) => None,
+            SubmitError::Home { .. } => Some(ErrorCode::NodeLeaving),
             SubmitError::Succession(_) => Some(ErrorCode::SuccessionBlocked),
             SubmitError::Store(error) => return Self::of_store(error),
         };

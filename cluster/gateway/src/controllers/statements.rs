@@ -4,6 +4,7 @@
 
 pub(super) mod call;
 mod finalize;
+mod homes;
 mod precedence;
 pub mod succession;
 
@@ -23,6 +24,7 @@ use orama_wallet::{Address, PublicKey};
 use tokio::sync::Notify;
 
 use self::call::{CallFailed, post, report};
+use self::homes::{PendingLeave, PendingLeaves};
 use crate::authority::Authority as Admitter;
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
@@ -38,6 +40,8 @@ pub enum SubmitError {
     Refused(#[from] Refusal),
     #[error("cannot accept the settings: {0}")]
     Settings(String),
+    #[error("{node_id} {why}, so it cannot become the home of {service}")]
+    Home { service: String, node_id: String, why: &'static str },
     #[error("cannot change the owner now: {0}")]
     Succession(String),
     #[error(transparent)]
@@ -51,6 +55,7 @@ pub struct Statements {
     /// From the last survey that any node answered.
     reported: Mutex<Option<Reported>>,
     submitted: Notify,
+    pending_leaves: PendingLeaves,
 }
 
 /// What most nodes say. An external gateway has no other way to know whether their images name an owner.
@@ -75,7 +80,13 @@ impl Statements {
             configured_owner: owner,
             reported: Mutex::default(),
             submitted: Notify::new(),
+            pending_leaves: PendingLeaves::default(),
         }
+    }
+
+    /// Refuses new homes on the node while its leave is checked, so that the check still holds when the leave begins.
+    pub(crate) fn expect_leave(&self, node: &Node) -> PendingLeave {
+        self.pending_leaves.add(&node.node_id)
     }
 
     /// Whose signature a statement needs. Blocks.
@@ -259,6 +270,9 @@ impl Statements {
         if taken == Taken::New {
             if is_submitted {
                 check_body(statement, held.get(Document::KIND))?;
+                if statement.kind == Document::KIND {
+                    homes::check(&self.registry, &self.pending_leaves, held.get(Document::KIND), statement)?;
+                }
                 succession::check(&self.registry, &authority, statement)?;
             }
             self.registry.put_statement(statement)?;

@@ -5,8 +5,13 @@ use std::net::Ipv4Addr;
 
 use orama_protocol::peers::{CustodyStatus, PEERS_MAX};
 
-use super::{Cells, Registry};
+use super::{Cells, Node, Registry};
 use crate::clients::sql::{SqlError, Statement};
+
+/// Returns the name of the record that exists while the node's leave is refused or held for a service's data.
+pub(crate) fn only_data_record(node: &Node) -> String {
+    format!("only-data:{}", node.public_key)
+}
 
 /// A node or host that is on its way out of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

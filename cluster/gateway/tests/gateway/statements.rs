@@ -21,6 +21,8 @@ use serde_json::{Value, json};
 use crate::harness::node::AGENT_TOKEN;
 use crate::harness::{Gateway, eventually};
 
+mod homes;
+
 const SETTINGS: &str = "[backup]\nendpoint = 'https://s3.example'\nbucket = 'b'\n\
                         access_key_id = 'id'\nsecret_access_key = 'hunter2'\n";
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_backup::pins::{FORMAT, Pin};
-use orama_config::settings::Settings;
+use orama_config::settings::{Document, Settings};
+use orama_protocol::statement::Body as _;
 use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 
@@ -36,12 +37,22 @@ struct Survey {
     leaving: BTreeMap<String, Leaving>,
 }
 
+impl Survey {
+    fn status_of(&self, node: &Node) -> Option<&StatusWithTrials> {
+        let mut answers = self.nodes.iter().zip(&self.statuses);
+        answers.find(|(other, _)| other.node_id == node.node_id)?.1.as_ref()
+    }
+}
+
 impl Membership {
     /// What would be lost with the node, which must therefore stay for now. Nothing holds back a forced leave, or the
     /// last node.
     pub async fn last_copy(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Loss>, SqlError> {
         let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
         if let Some(loss) = self.own_data_of(node, &survey).await? {
+            return Ok(Some(loss));
+        }
+        if let Some(loss) = self.arriving_at(node, &survey).await? {
             return Ok(Some(loss));
         }
         if let Some(loss) = self.last_vote_of(node, &survey).await? {
@@ -55,12 +66,10 @@ impl Membership {
     /// Returns the data that only this node has. A node that has begun to leave becomes unreachable when it erases
     /// itself, so its last answer counts from then on.
     async fn own_data_of(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
-        let mut answers = survey.nodes.iter().zip(&survey.statuses);
-        let own = answers.find(|(other, _)| other.node_id == node.node_id).and_then(|(_, own)| own.as_ref());
         // A node says nothing of its data while its volume is closed, and one of an earlier release never does.
         let knows =
             |own: &&StatusWithTrials| own.own_data.is_some() || own.status.phase == NodePhase::Running;
-        if let Some(own) = own.filter(|own| !own.status.is_locked()).filter(knows) {
+        if let Some(own) = survey.status_of(node).filter(|own| !own.status.is_locked()).filter(knows) {
             let (fork, data) = (own_data::fork(&own.status), own_data::lost_with(&node.node_id, own));
             self.note_fork(node, &own.status).await?;
             self.note_loss(node, Kind::OwnData, data.clone()).await?;
@@ -76,6 +85,30 @@ impl Membership {
         let is_in_doubt = serves || !survey.leaving.contains_key(&node.node_id);
         let known = self.reported_loss(node).await?;
         Ok(own_data::in_doubt(&node.node_id, &others).filter(|_| is_in_doubt).or(known))
+    }
+
+    /// Returns the data that the settings send to this node, and that its status does not show yet. Later settings
+    /// cannot send it any, since `statements::homes` refuses them under the same lock. While the stored settings are
+    /// damaged, the gateway accepts none.
+    async fn arriving_at(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
+        let stored = self.store(|this| {
+            let _alone = this.registry.deciding();
+            default_if_damaged(this.registry.statement(Document::KIND))
+        });
+        let settings = stored.await?.and_then(|it| Document::of(&it).ok()).unwrap_or_default();
+        let own = survey.status_of(node).filter(|own| own.own_data.is_some());
+        let statuses = own.map_or_else(|| survey.statuses.iter().flatten().collect(), |own| vec![own]);
+        let (placed, workers) = self.placement().await?;
+        let runs = |service: &str| {
+            let is_off = placed.service_on(&node.node_id, service).run == Some(false);
+            !is_off && may_run(&placed, &workers, &node.node_id, service)
+        };
+        let Some(loss) = own_data::new_home(node, &settings, &statuses, runs) else {
+            return Ok(own_data::unfinished_move(node, &settings));
+        };
+        // The node may take the data and go down before it reports that. The others call a leaving home gone.
+        self.note_loss(node, Kind::OwnData, Some(loss.clone())).await?;
+        Ok(Some(loss))
     }
 
     /// Returns the Raft group that would have no voter left. Its replicas may not have copied all of its data yet.

@@ -10,7 +10,7 @@ use orama_protocol::states::NodePhase;
 use super::Membership;
 use super::own_data::{self, Loss};
 use crate::clients::sql::{SqlError, default_if_damaged};
-use crate::registry::{Blocking as _, Node};
+use crate::registry::{Blocking as _, Node, only_data_record};
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
@@ -26,7 +26,7 @@ impl Kind {
     fn record(self, node: &Node) -> String {
         match self {
             Self::Fork => format!("only-writes:{}", node.public_key),
-            Self::OwnData => format!("only-data:{}", node.public_key),
+            Self::OwnData => only_data_record(node),
         }
     }
 }

@@ -1,6 +1,8 @@
 //! Decides from the nodes' statuses whether one of them has data that no other has: that of a service that does not
 //! replicate, or a forked replica. Pure. A status is only a hint, so it can delay a command but never a forced one.
 
+use orama_config::settings::Document;
+use orama_config::settings::homes::Home;
 use orama_keyshare::printable;
 use orama_protocol::agent::Status;
 use orama_protocol::alarms::AlarmPrefix;
@@ -10,6 +12,7 @@ use orama_protocol::trials::StatusWithTrials;
 use serde::{Deserialize, Serialize};
 
 use crate::clients::status;
+use crate::registry::Node;
 
 /// It prints as the rest of a sentence that begins with the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,6 +70,46 @@ pub(super) fn lost_with(node_id: &str, own: &StatusWithTrials) -> Option<Loss> {
     Some(Loss {
         what: what(&printable(name)),
         next: "move it or give it up as in docs/operate/own-data.md, or force it and lose the data".into(),
+    })
+}
+
+/// The move that has stopped a service, and would make this node its home.
+pub(super) fn unfinished_move(node: &Node, settings: &Document) -> Option<Loss> {
+    let is_target = |home: &Home| home.moving_to.as_ref() == Some(&node.node_id);
+    let (service, home) = settings.homes().into_iter().find(|(_, home)| is_target(home))?;
+    let (name, source) = (printable(&service), printable(&home.node));
+    let cancel = format!("cancel the move with `orama service move {name} --to {source} --yes`");
+    Some(Loss {
+        what: format!("is the target of an unfinished move of {name}"),
+        next: format!("{cancel}; if {source} is lost, first replace it as in docs/operate/own-data.md"),
+    })
+}
+
+/// The service whose home `settings` put on the node, although none of `statuses` shows that yet. They are the node's
+/// own status, or else those of the others. `may_run` says whether the settings place a service on the node.
+pub(super) fn new_home(
+    node: &Node,
+    settings: &Document,
+    statuses: &[&StatusWithTrials],
+    may_run: impl Fn(&str) -> bool,
+) -> Option<Loss> {
+    let declared = settings.declarations().unwrap_or_default();
+    // A record outlasts the data of a service whose profile has changed, so a service of which no data is reported
+    // counts only if it has just been added.
+    let is_new = |service: &str| {
+        let is_unknown = statuses.iter().all(|it| !it.status.services.contains_key(service));
+        declared.contains_key(service) && may_run(service) && is_unknown
+    };
+    let is_behind = |service: &str, home: &Home| {
+        let reported = statuses.iter().filter_map(|it| Some(it.own_data.as_ref()?.get(service)?.generation));
+        reported.max().map_or_else(|| is_new(service), |generation| generation < home.generation)
+    };
+    let mut homes = settings.homes().into_iter().filter(|(_, home)| home.key == node.public_key);
+    let name = printable(&homes.find(|(service, home)| is_behind(service, home))?.0);
+    let step = format!("wait for that and run `orama service move {name} --to NODE --yes`");
+    Some(Loss {
+        what: format!("is becoming the home of {name}"),
+        next: format!("{step}, or force it and lose the data"),
     })
 }
 

@@ -1,6 +1,8 @@
 //! A service that does not replicate its data, while nodes join and leave.
 
 use orama_config::settings::Document;
+use orama_config::settings::declarations::Declaration;
+use orama_config::settings::homes::Home;
 use orama_config::statement::draft;
 use orama_protocol::roles::Roles;
 use serde_json::{Value, json};
@@ -70,6 +72,110 @@ async fn a_leave_that_has_begun_waits_while_the_node_has_data() {
     assert!(members[0].commands().is_empty());
     members[0].reports(json!({ "own_data": {} }));
     assert_eq!(leave(&gateway, 5, false).await.0, 200);
+}
+
+/// Stores settings with one record of a home, as the owner's statement with this sequence number.
+fn store_home(gateway: &Gateway, sequence: u64, home: &Home) {
+    let settings = Document::default().with_home("db", home);
+    let cluster = gateway.registry().cluster().unwrap().id;
+    gateway.registry().put_statement(&settings.draft(&cluster, sequence, &[7; 32]).unwrap()).unwrap();
+}
+
+fn home_on(gateway: &Gateway, last: u8, generation: u64) -> Home {
+    let node =
+        gateway.registry().nodes().unwrap().into_iter().find(|it| it.node_id == id(gateway, last)).unwrap();
+    Home::new(node.node_id, node.public_key, generation)
+}
+
+#[actix_web::test]
+async fn a_node_stays_while_settings_send_it_data_that_its_status_does_not_show() {
+    for has_begun in [false, true] {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        let mut moving = home_on(&gateway, 6, 0);
+        moving.moving_to = Some(id(&gateway, 5));
+        store_home(&gateway, 1, &moving);
+        if has_begun {
+            gateway
+                .registry()
+                .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
+                .unwrap();
+        }
+        members[0].reports(json!({ "own_data": { "db": { "home": id(&gateway, 6) } } }));
+        gateway.run().await;
+        let assert_stays = async |why: &str| {
+            let (status, body) = leave(&gateway, 5, false).await;
+            assert!(
+                status == [409, 202][usize::from(has_begun)] && body.to_string().contains(why),
+                "{status}: {body}"
+            );
+            assert!(members[0].commands().is_empty());
+        };
+        assert_stays(&format!("cancel the move with `orama service move db --to {} --yes`", id(&gateway, 6)))
+            .await;
+        store_home(&gateway, 2, &home_on(&gateway, 5, 2));
+        assert_stays("is becoming the home of db").await;
+        // The node has the settings, and the owner has turned the service off and deleted its data.
+        members[0].reports(json!({ "own_data": { "db": { "home": id(&gateway, 5), "generation": 2 } } }));
+        assert_eq!(leave(&gateway, 5, false).await.0, 200);
+    }
+}
+
+#[actix_web::test]
+async fn a_leaving_node_that_goes_down_while_it_becomes_a_home_is_not_removed() {
+    for is_down_first in [false, true] {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        store_home(&gateway, 2, &home_on(&gateway, 5, 2));
+        gateway
+            .registry()
+            .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
+            .unwrap();
+        members.iter().for_each(|member| member.reports(json!({ "own_data": { "db": {} } })));
+        if is_down_first {
+            members[0].reports(json!({}));
+            members[0].is_locked(None);
+        }
+        gateway.run().await;
+        let assert_stays = async || {
+            let (status, body) = leave(&gateway, 5, false).await;
+            assert!(status == 202 && body.to_string().contains("is becoming the home"), "{status}: {body}");
+        };
+        assert_stays().await;
+        members[0].is_locked(None);
+        let gone = json!({ "home": id(&gateway, 5), "is_home_gone": true, "generation": 2 });
+        members[1].reports(json!({ "own_data": { "db": gone } }));
+        assert_stays().await;
+    }
+}
+
+#[actix_web::test]
+async fn the_home_of_a_service_that_has_just_been_added_stays_unless_the_service_is_off_there() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    members[0].reports(json!({ "own_data": {} }));
+    gateway.run().await;
+    let store = |sequence, text: &str| {
+        let settings = Document::parse(text, &Document::default()).unwrap();
+        let settings =
+            settings.with_declaration("db", Some(Declaration::new(String::new(), vec![]))).unwrap();
+        let settings = settings.with_home("db", &home_on(&gateway, 5, 1));
+        let cluster = gateway.registry().cluster().unwrap().id;
+        gateway.registry().put_statement(&settings.draft(&cluster, sequence, &[7; 32]).unwrap()).unwrap();
+    };
+    store(1, "");
+    assert_refused(&gateway, 5, "is becoming the home of db").await;
+    store(2, "services.db.run = false");
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+}
+
+#[actix_web::test]
+async fn the_record_of_an_earlier_machine_or_of_a_service_without_data_holds_no_leave() {
+    let (mut gateway, members) = cluster(&[5, 6, 7]).await;
+    gateway.run().await;
+    store_home(&gateway, 1, &Home::new(id(&gateway, 5), "an earlier machine".into(), 1));
+    members[0].reports(json!({ "own_data": { "db": {} } }));
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+    store_home(&gateway, 2, &home_on(&gateway, 6, 2));
+    members[1].reports(json!({ "own_data": {} }));
+    assert_eq!(leave(&gateway, 6, false).await.0, 200);
 }
 
 /// The status of a node whose rqlite knows these voters.
