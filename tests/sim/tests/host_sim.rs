@@ -56,6 +56,20 @@ fn commands_that_overlap_and_are_killed_finish_when_they_are_run_again() {
 }
 
 #[test]
+fn a_move_loses_no_write_if_its_target_leaves() {
+    // These seeds choose the same node for both commands, and each another delay.
+    for (seed, node) in [(45, "node-10.0.0.3"), (59, "node-10.0.0.2"), (60, "node-10.0.0.3")] {
+        let steps = format!("29:delay:{seed},30:service-move:{},30:leave:{seed}", seed + 500);
+        let summary = run(&format!("--seed {seed} --nodes 3 --play {steps}"));
+        assert_eq!(summary.failure, None, "{}", summary.story);
+        for command in ["service move store --to", "node leave"] {
+            assert!(summary.story.contains(&format!("{command} {node}")), "{}", summary.story);
+        }
+        assert_reached(&summary, &["service move", "leave"]);
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
     let short = |seed| run(&format!("--seed {seed} --nodes 3 --steps 1,2,3,4"));
     let (first, again, other) = (short(3), short(3), short(2));
