@@ -44,7 +44,7 @@ pub fn survey(gateway: &Gateway, state: &ClusterStatements) -> BTreeMap<String, 
     found
 }
 
-/// Returns the ids of the nodes that are leaving. The gateway refuses a new home on them.
+/// Returns the ids of the nodes that are leaving. The gateway refuses to send data to them.
 pub fn leaving(gateway: &Gateway) -> Result<BTreeSet<String>, Failure> {
     let report = super::nodes(gateway)?;
     Ok(fleet::nodes(&report).filter(|node| node.leaving).map(|node| node.node_id.clone()).collect())

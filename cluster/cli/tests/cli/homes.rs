@@ -10,8 +10,17 @@ use crate::support::{FakeGateway, Orama, error, ok};
 const HOME: &str = "node-10.0.0.1";
 const TARGET: &str = "node-10.0.0.2";
 
-/// The nodes that say that the machine with the data is gone are in `gone_for`.
 fn cluster(leaving: &'static str, gone_for: &'static [&str], is_moving: bool) -> FakeGateway {
+    cluster_without("", leaving, gone_for, is_moving)
+}
+
+/// The node `silent` does not answer. Those in `gone_for` say that the machine with the data is gone.
+fn cluster_without(
+    silent: &'static str,
+    leaving: &str,
+    gone_for: &'static [&str],
+    is_moving: bool,
+) -> FakeGateway {
     let (owner, mut home) =
         (SecretKey::from_bytes(&[0x11; 32]).unwrap(), Home::new(HOME.into(), "key".into(), 0));
     home.moving_to = is_moving.then(|| TARGET.into());
@@ -20,8 +29,9 @@ fn cluster(leaving: &'static str, gone_for: &'static [&str], is_moving: bool) ->
     let profile = json!({ "sequence": 1, "change": "done", "run": true, "mode": "enforce", "base": "" });
     let node = json!({ "held": {}, "profiles": { "db": profile } });
     // The CLI asks the nodes in the order of their ids, so it hears another node before the home.
-    let state = json!({ "cluster": "id", "owner": owner.public_key().address().to_string(), "statements": [settings],
+    let mut state = json!({ "cluster": "id", "owner": owner.public_key().address().to_string(), "statements": [settings],
         "nodes": { "node-10.0.0.0": node, HOME: node, TARGET: node }, "silent": {} });
+    state["nodes"].as_object_mut().unwrap().remove(silent);
     let report = [HOME, TARGET].map(|id| {
         json!({ "node_id": id, "wg_ip": id.trim_start_matches("node-"), "public_ip": "192.0.2.1", "role": "agent",
             "reachable": true, "healthy": true, "phase": "running", "version": "2", "unhealthy_services": [],
@@ -31,6 +41,9 @@ fn cluster(leaving: &'static str, gone_for: &'static [&str], is_moving: bool) ->
         "GET /v1/fleet/report" => ok(&json!({ "at": "2026-01-01T00:00:00Z", "nodes": report }).to_string()),
         "GET /v1/node/status" => {
             let id = request.line.split_once("node_id=").unwrap().1;
+            if id == silent {
+                return error(502, "unreachable");
+            }
             let status = json!({ "node_id": id, "version": "", "phase": "running", "reason": "", "healthy": true,
                 "uptime_seconds": 1, "slot": "a", "alarms": [], "services": {}, "update": "",
                 "agent": { "version": "", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} },
@@ -65,6 +78,14 @@ fn a_move_to_a_leaving_node_is_refused_before_the_copy() {
 fn data_can_be_moved_off_a_leaving_home_but_not_off_a_later_machine_with_its_id() {
     let error = try_move(&cluster(HOME, &["node-10.0.0.0", TARGET], false));
     assert!(error.contains("with its data from node-10.0.0.1, which then erases its copy"), "{error}");
-    let error = try_move(&cluster("", &["node-10.0.0.0", HOME, TARGET], false));
-    assert!(error.contains("its home, node-10.0.0.1, is gone"), "{error}");
+    for leaving in ["", HOME] {
+        let error = try_move(&cluster(leaving, &["node-10.0.0.0", HOME, TARGET], false));
+        assert!(error.contains("its home, node-10.0.0.1, is gone"), "{error}");
+    }
+}
+
+#[test]
+fn a_leaving_home_that_is_silent_is_not_given_up() {
+    let error = try_move(&cluster_without(HOME, HOME, &["node-10.0.0.0", TARGET], false));
+    assert!(error.contains("is locked or unreachable") && !error.contains("accept"), "{error}");
 }

@@ -87,8 +87,8 @@ impl Membership {
         Ok(own_data::in_doubt(&node.node_id, &others).filter(|_| is_in_doubt).or(known))
     }
 
-    /// Returns the data that the settings send to this node, and that its status does not show yet. Later settings
-    /// cannot send it any, since `statements::homes` refuses them under the same lock. While the stored settings are
+    /// Returns the data that the settings send to this node, and that its status does not show yet. Once this check has
+    /// passed, `statements::homes` refuses further such settings, under the same lock. While the stored settings are
     /// damaged, the gateway accepts none.
     async fn arriving_at(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
         let stored = self.store(|this| {

@@ -81,7 +81,9 @@ pub(super) fn unfinished_move(node: &Node, settings: &Document) -> Option<Loss> 
     let cancel = format!("cancel the move with `orama service move {name} --to {source} --yes`");
     Some(Loss {
         what: format!("is the target of an unfinished move of {name}"),
-        next: format!("{cancel}; if {source} is lost, first replace it as in docs/operate/own-data.md"),
+        next: format!(
+            "{cancel}; if {source} is lost, give {name} another home as in docs/operate/own-data.md"
+        ),
     })
 }
 
@@ -106,10 +108,10 @@ pub(super) fn new_home(
     };
     let mut homes = settings.homes().into_iter().filter(|(_, home)| home.key == node.public_key);
     let name = printable(&homes.find(|(service, home)| is_behind(service, home))?.0);
-    let step = format!("wait for that and run `orama service move {name} --to NODE --yes`");
+    let step = format!("once it runs the service, run `orama service move {name} --to NODE --yes`");
     Some(Loss {
         what: format!("is becoming the home of {name}"),
-        next: format!("{step}, or force it and lose the data"),
+        next: format!("bring it back if it is down; {step}, or force it and lose the data"),
     })
 }
 
