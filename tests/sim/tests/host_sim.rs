@@ -57,7 +57,7 @@ fn commands_that_overlap_and_are_killed_finish_when_they_are_run_again() {
 
 #[test]
 fn a_move_loses_no_write_if_its_target_leaves() {
-    // These seeds choose the same node for both commands, and each another delay.
+    // With each of these seeds, the move and the leave choose the same node.
     for (seed, node) in [(45, "node-10.0.0.3"), (59, "node-10.0.0.2"), (60, "node-10.0.0.3")] {
         let steps = format!("29:delay:{seed},30:service-move:{},30:leave:{seed}", seed + 500);
         let summary = run(&format!("--seed {seed} --nodes 3 --play {steps}"));

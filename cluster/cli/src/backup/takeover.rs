@@ -53,15 +53,16 @@ impl Inheritance {
         let (state, wallet) = (statement::state(gateway)?, chosen.wallet.address()?);
         let mut policies = homes::policies(gateway, &state, output);
         let (mut homes, mut former_homes) = (BTreeMap::new(), BTreeMap::new());
-        for (name, former) in only_copies(parts, &chosen.backup.summary().gaps) {
+        let mut copies = only_copies(parts, &chosen.backup.summary().gaps);
+        copies.retain(|(name, _)| policies.iter().any(|it| it.name == *name && it.state() == State::OneCopy));
+        let leaving =
+            if copies.is_empty() { BTreeSet::new() } else { homes::leaving(&config::nodes(gateway)?) };
+        for (name, former) in copies {
             let running = holders(&state, name).into_iter().filter(|(_, profile)| profile.run);
             let running = running.filter_map(|(id, _)| address_of(id));
-            if policies.iter().any(|policy| policy.name == name && policy.state() == State::OneCopy) {
-                let leaving = homes::leaving(gateway)?;
-                let home = running.min_by_key(|it| (leaving.contains(&node_id(*it)), *it != former, *it));
-                homes.extend(home.map(|home| (name.to_owned(), home)));
-                former_homes.insert(name.to_owned(), node_id(former));
-            }
+            let home = running.min_by_key(|it| (leaving.contains(&node_id(*it)), *it != former, *it));
+            homes.extend(home.map(|home| (name.to_owned(), home)));
+            former_homes.insert(name.to_owned(), node_id(former));
         }
         let pinned = homes.keys().filter(|name| homes::is_pinned(name, &policies)).cloned().collect();
         let current = (&config::document(&state)?, &state);

@@ -8,6 +8,7 @@ use orama_config::settings::homes::Home;
 use orama_config::settings::services::Service;
 use orama_config::settings::{Document, Scope, Settings};
 use orama_policy::Policy;
+use orama_protocol::gateway::FleetReport;
 use orama_protocol::service_data::OwnData;
 use orama_protocol::statement::ClusterStatements;
 use orama_protocol::trials::StatusWithTrials;
@@ -45,9 +46,8 @@ pub fn survey(gateway: &Gateway, state: &ClusterStatements) -> BTreeMap<String, 
 }
 
 /// Returns the ids of the nodes that are leaving. The gateway refuses to send data to them.
-pub fn leaving(gateway: &Gateway) -> Result<BTreeSet<String>, Failure> {
-    let report = super::nodes(gateway)?;
-    Ok(fleet::nodes(&report).filter(|node| node.leaving).map(|node| node.node_id.clone()).collect())
+pub fn leaving(report: &FleetReport) -> BTreeSet<String> {
+    fleet::nodes(report).filter(|node| node.leaving).map(|node| node.node_id.clone()).collect()
 }
 
 /// Returns a record that names this node's machine. The generation is the sequence number of its settings.

@@ -137,7 +137,7 @@ fn first_home(
     let has_data = |id: &String| {
         policy.after.iter().any(|it| known.get(it).is_some_and(|it| it.home.as_ref() == Some(id)))
     };
-    let leaving = homes::leaving(gateway)?;
+    let leaving = homes::leaving(&config::nodes(gateway)?);
     let placed = state.nodes.keys().filter(|id| homes::runs(&settings, state, id, name));
     let first = placed
         .min_by_key(|id| (leaving.contains(*id), !has_data(id), homes::is_worker(state, id), address_of(id)))

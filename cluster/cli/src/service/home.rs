@@ -153,7 +153,8 @@ impl<'a> Change<'a> {
         wallet: &'a WalletArgs,
         output: &'a Output,
     ) -> Result<Self, Failure> {
-        let target = Node::named(node).find(&config::nodes(gateway)?)?.node_id.clone();
+        let report = config::nodes(gateway)?;
+        let target = Node::named(node).find(&report)?.node_id.clone();
         let state = statement::state_with_secrets(gateway)?;
         let doing = format!("cannot make {target} the home of {}", printable(name, 64));
         if let Some(older) = config::older_node(gateway, &state) {
@@ -176,7 +177,7 @@ impl<'a> Change<'a> {
             wallet,
             name,
             target,
-            leaving: homes::leaving(gateway)?,
+            leaving: homes::leaving(&report),
             state,
             policies,
             data,

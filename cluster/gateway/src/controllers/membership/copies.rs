@@ -93,12 +93,13 @@ impl Membership {
     async fn arriving_at(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
         let stored = self.store(|this| {
             let _alone = this.registry.deciding();
-            default_if_damaged(this.registry.statement(Document::KIND))
+            Ok((default_if_damaged(this.registry.statement(Document::KIND))?, this.registry.workers()?))
         });
-        let settings = stored.await?.and_then(|it| Document::of(&it).ok()).unwrap_or_default();
+        let (statement, workers) = stored.await?;
+        let settings = statement.and_then(|it| Document::of(&it).ok()).unwrap_or_default();
         let own = survey.status_of(node).filter(|own| own.own_data.is_some());
         let statuses = own.map_or_else(|| survey.statuses.iter().flatten().collect(), |own| vec![own]);
-        let (placed, workers) = self.placement().await?;
+        let placed = settings.lenient().0;
         let runs = |service: &str| {
             let is_off = placed.service_on(&node.node_id, service).run == Some(false);
             !is_off && may_run(&placed, &workers, &node.node_id, service)
@@ -106,7 +107,8 @@ impl Membership {
         let Some(loss) = own_data::new_home(node, &settings, &statuses, runs) else {
             return Ok(own_data::unfinished_move(node, &settings));
         };
-        // The node may take the data and go down before it reports that. The others call a leaving home gone.
+        // The reason is stored, since the node may take the data and go down before its status shows that. The other
+        // nodes' statuses would not hold the leave then, because they report a leaving home as gone.
         self.note_loss(node, Kind::OwnData, Some(loss.clone())).await?;
         Ok(Some(loss))
     }

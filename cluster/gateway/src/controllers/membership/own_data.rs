@@ -73,7 +73,7 @@ pub(super) fn lost_with(node_id: &str, own: &StatusWithTrials) -> Option<Loss> {
     })
 }
 
-/// The move that has stopped a service, and would make this node its home.
+/// Returns a loss if a move has stopped a service, and its next step would make this node the home.
 pub(super) fn unfinished_move(node: &Node, settings: &Document) -> Option<Loss> {
     let is_target = |home: &Home| home.moving_to.as_ref() == Some(&node.node_id);
     let (service, home) = settings.homes().into_iter().find(|(_, home)| is_target(home))?;
@@ -87,8 +87,9 @@ pub(super) fn unfinished_move(node: &Node, settings: &Document) -> Option<Loss> 
     })
 }
 
-/// The service whose home `settings` put on the node, although none of `statuses` shows that yet. They are the node's
-/// own status, or else those of the others. `may_run` says whether the settings place a service on the node.
+/// Returns a loss if `settings` make the node a service's home, and `statuses` do not show that yet. The caller passes
+/// the node's own status, or the other nodes' statuses if it reports no data. `may_run` says whether the settings
+/// place a service on the node.
 pub(super) fn new_home(
     node: &Node,
     settings: &Document,

@@ -36,8 +36,8 @@ impl PendingLeaves {
     }
 }
 
-/// Checks the homes and the targets of moves that `offered` adds to the settings `held`. The caller holds
-/// [`Registry::deciding`]. This call blocks.
+/// Fails if `offered` names a leaving or removed node as a new home or as the target of a new move. `held` is the
+/// current statement of the settings. The caller must hold the lock [`Registry::deciding`]. This call blocks.
 pub(super) fn check(
     registry: &Registry,
     pending: &PendingLeaves,
@@ -51,8 +51,8 @@ pub(super) fn check(
         let target = home.moving_to.as_ref().filter(|id| Some(*id) != moving_to).map(|id| (id, None));
         let chosen = (home.generation == offered.sequence).then_some((&home.node, Some(&home)));
         for (node_id, record) in target.into_iter().chain(chosen) {
-            // A pending leave finds the stored move and is refused, so it need not cancel that move. A leave goes from
-            // `pending` to the registry and then removes the node, so they are read in that order.
+            // The last step of a move ignores a pending leave, because that leave will find the stored move and be
+            // refused. `pending` is read before the registry, so that a leave that is being stored is seen in one.
             let is_pending = moving_to != Some(node_id) && pending.contains(node_id);
             if let Some(why) = obstacle(registry, node_id, is_pending, record)? {
                 let (service, node_id) = (printable(&service), printable(node_id));
@@ -77,7 +77,7 @@ fn obstacle(
     else {
         return Ok(Some("has left the cluster"));
     };
-    // A leave that waits for the node's data ends only if the owner can accept that copy, and then move it away.
+    // If the leave waits for the node's data, the owner may need to accept that copy before it can be moved away.
     let is_accepted = how == Some(Leave::Orderly)
         && record.is_some_and(|home| home.accept_loss)
         && registry.record_text(&only_data_record(&node))?.is_some();

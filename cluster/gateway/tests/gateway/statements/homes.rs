@@ -1,4 +1,4 @@
-//! Settings that give a service a home, while that node leaves.
+//! Tests that the gateway refuses settings that make a leaving node a service's home.
 
 use orama_config::settings::Document;
 use orama_config::settings::homes::Home;
@@ -36,7 +36,7 @@ fn changed(home: &Home, change: impl FnOnce(&mut Home)) -> Home {
     home
 }
 
-/// Node 5 stays, so the leave of node 6 waits for its reshare, which never ends.
+/// Records an orderly leave of the node. It never finishes, since the other mock agent reports no reshare.
 fn begin_leave(gateway: &Gateway, home: &Home) {
     gateway.registry().begin_leaving(&home.node, Leave::Orderly, 1).unwrap();
 }
