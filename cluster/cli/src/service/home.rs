@@ -87,7 +87,7 @@ pub fn accept(args: &AcceptArgs, gateway: &Gateway, output: &Output) -> Result<(
         None => format!("{name} continues with whatever {target} has, which may be nothing"),
     };
     loss += ", and loses all writes that this copy lacks";
-    if let Some(home) = data.home.as_ref().filter(|home| *home != target && !change.is_gone(home)) {
+    if let Some(home) = data.home.as_ref().filter(|home| *home != target && !data.is_home_gone) {
         loss += &format!("; its data on {home} is no longer used");
     }
     args.consent.ask(&printable(&loss, 500))?;
@@ -206,7 +206,7 @@ impl<'a> Change<'a> {
                     format!("if it never ran, run `{enable}`"),
                 )
             }
-            Some(home) if self.is_gone(&home) => {
+            Some(home) if self.data.is_home_gone => {
                 (Exit::Failed, format!("its home, {home}, is gone"), restore)
             }
             Some(home) if !self.state.nodes.contains_key(&home) => {
@@ -216,13 +216,6 @@ impl<'a> Change<'a> {
             Some(home) => return Ok(home),
         };
         Err(Failure::new(exit, format!("{doing}: {why}")).next(next))
-    }
-
-    /// The other nodes take a home for gone once its leave has begun, but the leave waits until its data has moved.
-    /// So a leaving home decides by its own status, and is not gone while it is silent.
-    fn is_gone(&self, home: &str) -> bool {
-        let own = || homes::status(self.gateway, home).ok()?.own_data?.remove(self.name);
-        self.data.is_home_gone && (!self.leaving.contains(home) || own().is_some_and(|own| own.is_home_gone))
     }
 
     /// Another release's program may not read the data.
