@@ -10,6 +10,11 @@ const NAMED_NODES: usize = 5;
 /// `is_overdue` says that this node has asked the control plane for long enough.
 pub(super) fn text(service: &str, record: &ServingNodes, view: &View, is_overdue: bool) -> Option<String> {
     let spread = Some(&view.services[service]).filter(|it| !it.is_interchangeable && !it.is_per_node)?;
+    if let Some(home) =
+        known(service, record, view).filter(|it| spread.has_own_data && view.leaving.contains(it))
+    {
+        return on_a_leaving_node(service, home, view);
+    }
     let Some(first) = spread.candidates.first() else { return without_a_node(service, record, view) };
     let has_own_data = spread.has_own_data;
     let Some(holder) = known(service, record, view) else {
@@ -51,11 +56,26 @@ pub(super) fn text(service: &str, record: &ServingNodes, view: &View, is_overdue
     })
 }
 
-/// A service that the owner has turned off everywhere raises no alarm.
+/// The data is intact, so the text must not advise a restore.
+fn on_a_leaving_node(service: &str, home: &Holder, view: &View) -> Option<String> {
+    let first = reporter(service, view)?;
+    Some(format!(
+        "connections to {service} are closed: its home, {}, is leaving, and waits until its data has moved; \
+         run `orama service move {service} --to {}`",
+        home.node_id, first.node_id
+    ))
+}
+
+/// Returns this node if it reports a service that no node serves. One that the owner has turned off everywhere raises
+/// no alarm.
+fn reporter<'a>(service: &str, view: &'a View) -> Option<&'a Holder> {
+    let is_wanted = view.services[service].assignment.only.as_ref().is_none_or(|named| !named.is_empty());
+    view.nodes.first().filter(|first| is_wanted && first.node_id == view.own_id)
+}
+
 fn without_a_node(service: &str, record: &ServingNodes, view: &View) -> Option<String> {
     let (holder, spread) = (known(service, record, view)?, &view.services[service]);
-    let is_wanted = spread.assignment.only.as_ref().is_none_or(|named| !named.is_empty());
-    let first = view.nodes.first().filter(|first| is_wanted && first.node_id == view.own_id)?;
+    let first = reporter(service, view)?;
     let (state, next) = match (spread.has_own_data, view.nodes.contains(holder)) {
         (true, true) => ("is not set to run it", return_home(service, holder)),
         (true, false) => ("is gone", start_over(service, first, view)),

@@ -9,7 +9,7 @@ use orama_policy::State;
 use super::Inputs;
 use crate::shared::facts::placement::{Assignment, Holder};
 use crate::shared::facts::standing::Standing;
-use crate::shared::facts::{LocalNode, NodeFacts, ServiceProfiles};
+use crate::shared::facts::{Departure, LocalNode, NodeFacts, ServiceProfiles};
 
 /// How many control-plane nodes are asked. A cluster has as many voters.
 const WITNESSES: usize = orama_protocol::peers::VOTERS;
@@ -23,6 +23,8 @@ pub(super) struct View {
     pub revision: u64,
     /// All nodes, in the order of [`ServicePlacement::nodes_in_order`].
     pub nodes: Vec<Holder>,
+    /// The other nodes whose leave has begun. They are not in `nodes`, but still have their data.
+    pub leaving: Vec<Holder>,
     pub services: BTreeMap<String, Spread>,
     /// The other control-plane nodes that this node asks when it lacks a choice.
     pub witnesses: Vec<Ipv4Addr>,
@@ -71,12 +73,14 @@ impl View {
         let knows_members = knows_members(&inputs.node, &node);
         let own_id = node.identity.filter(|_| node.volume_ready && knows_members)?.node_id;
         let nodes = inputs.placement.nodes_in_order();
-        let holder = |(node_id, _): &(String, Ipv4Addr)| {
+        let holder = |node_id: &String| {
             let machines = inputs.membership.machines();
             let key = if *node_id == own_id { machines.own_key.clone() } else { machines.key_of(node_id) };
             Some(Holder { node_id: node_id.clone(), public_key: key? })
         };
-        let holders = Vec::from_iter(nodes.iter().filter_map(holder));
+        let holders = Vec::from_iter(nodes.iter().filter_map(|(node_id, _)| holder(node_id)));
+        let leaving = node.departed.iter().filter(|(_, how)| **how == Departure::Leaving);
+        let leaving = leaving.filter_map(|(node_id, _)| holder(node_id)).collect();
         let services = bound_services(&inputs.profiles)
             .iter()
             .map(|name| (name.clone(), Spread::of(inputs, name, &holders)))
@@ -90,6 +94,7 @@ impl View {
             is_new: inputs.node.enrolled_now(),
             revision: inputs.placement.revision(),
             nodes: holders,
+            leaving,
             services,
             witnesses,
             others,
