@@ -20,7 +20,7 @@ use orama_protocol::alarms::AlarmPrefix;
 use orama_protocol::routes::{SERVING, SETTINGS};
 use orama_protocol::statement::Progress;
 
-pub use self::inventory::own_data;
+pub use self::inventory::{close_if_empty, own_data};
 use self::machine::{Decision, Replies};
 use self::view::View;
 use crate::describe;

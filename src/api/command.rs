@@ -7,11 +7,13 @@ use orama_actors::boot::{Leave, LeaveRefused, ShutDown};
 use orama_actors::custody::MayLeave;
 use orama_actors::describe;
 use orama_actors::services::{OrderError, ReloadService, RestartService, StartService, StopAll, StopService};
+use orama_actors::serving::close_if_empty;
 use orama_actors::shared::lifecycle::BootEvent;
-use orama_actors::shared::lifecycle::machine::{Event, Exit, Verdict};
+use orama_actors::shared::lifecycle::machine::{Event, Exit, Phase, Verdict};
 use orama_actors::shared::supervise::Unavailable;
 use orama_protocol::agent::{Action, CommandRequest};
 use orama_protocol::errors::ErrorCode;
+use orama_protocol::service_data::KEEP_DATA;
 use orama_wallet::statement::Deed;
 
 use super::auth::Gate;
@@ -71,7 +73,9 @@ pub async fn command(
             Some(refusal) => refusal,
             None => shut_down(&node, Exit::PowerOff, "powering off").await,
         },
-        (Action::Leave, None) => leave(&node, dismissal).await,
+        (Action::Leave, None) => {
+            leave(&node, dismissal, request.query_string().split('&').any(|it| it == KEEP_DATA)).await
+        }
         (Action::Status, _) => status::status(request, node, last, list).await,
         (Action::Start, None) => start_all(&node).await,
         (Action::Restart | Action::Reload, None) => {
@@ -99,7 +103,7 @@ async fn shut_down(node: &NodeContext, exit: Exit, status: &str) -> HttpResponse
 
 /// Makes this node leave its cluster permanently. The gateway asks for that once the node holds no shares.
 /// In a self-hosted cluster the request needs the owner's dismissal.
-async fn leave(node: &NodeContext, dismissal: Option<String>) -> HttpResponse {
+async fn leave(node: &NodeContext, dismissal: Option<String>, keeps_data: bool) -> HttpResponse {
     match node.registry.custody.ask(MayLeave(dismissal)).await {
         Ok(Ok(true)) => {}
         Ok(Ok(false)) => {
@@ -111,16 +115,27 @@ async fn leave(node: &NodeContext, dismissal: Option<String>) -> HttpResponse {
         Ok(Err(problem)) => return refuse(ErrorCode::Unavailable, describe(&problem)),
         Err(error) => return unavailable(error),
     }
-    carry_out_leave(node).await
+    carry_out_leave(node, keeps_data).await
 }
 
-pub(crate) async fn carry_out_leave(node: &NodeContext) -> HttpResponse {
+/// With `keeps_data` the node stays if it has unshared data, which it may have gained since the gateway's last check.
+pub(crate) async fn carry_out_leave(node: &NodeContext, keeps_data: bool) -> HttpResponse {
+    let facts = &node.registry.facts;
+    let is_checked = keeps_data && facts.node.get().phase != Phase::Leaving;
+    let closed = match is_checked.then(|| close_if_empty(facts)).transpose() {
+        Ok(closed) => closed,
+        Err(why) => return refuse(ErrorCode::LastCopy, format!("cannot leave: {why}")),
+    };
     // The leave is a task of its own, so that a disconnect does not cancel it. Its first step takes the
     // registry from this node's gateway, which then closes its connections.
     let node = node.clone();
     let leaves = orama_runtime::spawn("leave", async move {
         node.common.let_go_of_this_node().await;
-        node.registry.boot.ask(Leave { why: "the gateway lets this node leave".into() }).await
+        let answer = node.registry.boot.ask(Leave { why: "the gateway lets this node leave".into() }).await;
+        if let (Ok(Ok(())), Some(closed)) = (&answer, closed) {
+            closed.until_reboot();
+        }
+        answer
     });
     let Ok(answer) = leaves.await else {
         return refuse(

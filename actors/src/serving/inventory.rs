@@ -7,14 +7,27 @@ use std::path::Path;
 use orama_protocol::alarms::AlarmPrefix;
 use orama_protocol::service_data::OwnData;
 
-use super::Inputs;
+use super::{Inputs, PUBLISHER};
 use crate::shared::facts::placement::Holder;
 use crate::shared::facts::standing::Standing;
-use crate::shared::facts::{ClusterMembership, Facts};
+use crate::shared::facts::{ClosedToData, ClusterMembership, Facts};
 
 /// Returns `None` while the volume is closed. It opens the folder of each service that is not placed here.
 pub fn own_data(facts: &Facts) -> Option<BTreeMap<String, OwnData>> {
     list_copies(&facts.into())
+}
+
+/// Makes sure that erasing this node destroys no unshared data, for as long as the caller keeps the result. Fails with
+/// the reason if the node has some, or cannot tell.
+pub fn close_if_empty(facts: &Facts) -> Result<ClosedToData, String> {
+    let has_data = |service: String| format!("this node has data of {service} that no other node has");
+    let closed = facts.placement.close(PUBLISHER).map_err(has_data)?;
+    let copies =
+        own_data(facts).ok_or("this node's volume is not open, and may have data that no other node has")?;
+    copies
+        .into_iter()
+        .find(|(_, data)| data.has_copy)
+        .map_or(Ok(closed), |(service, _)| Err(has_data(service)))
 }
 
 fn list_copies(inputs: &Inputs) -> Option<BTreeMap<String, OwnData>> {

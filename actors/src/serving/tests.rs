@@ -19,7 +19,7 @@ use super::*;
 use crate::settings::{Setup, Shipped};
 use crate::shared::facts::placement::Holder;
 use crate::shared::facts::publisher::Publisher;
-use crate::shared::facts::{Identity, Machine, Member};
+use crate::shared::facts::{Departure, Identity, Machine, Member};
 use crate::shared::supervise::Link;
 use crate::trials::tests::until;
 
@@ -53,6 +53,7 @@ struct Node {
     key: String,
     record: ServingNodes,
     is_off: bool,
+    is_leaving: bool,
     /// Whether it runs release 0.5, which keeps no record.
     is_older: bool,
 }
@@ -106,6 +107,7 @@ impl Cluster {
                 key,
                 record: ServingNodes::default(),
                 is_off: false,
+                is_leaving: false,
                 is_older: false,
             },
         );
@@ -183,7 +185,7 @@ impl Cluster {
                 Machine {
                     public_key: node.key.clone(),
                     admission: None,
-                    is_leaving: false,
+                    is_leaving: node.is_leaving,
                     is_dismissed: false,
                 },
             )
@@ -195,7 +197,9 @@ impl Cluster {
             (it.own_key, it.others) = (Some(key.clone()), others().map(machine).collect())
         });
         facts.placement.publish_workers(Publisher::for_test(), self.workers.clone());
-        facts.set_members(others().map(member).collect(), BTreeMap::new());
+        let (leaving, staying): (Vec<_>, Vec<_>) = others().partition(|(_, node)| node.is_leaving);
+        let departed = leaving.into_iter().map(|(last, _)| (id(*last), Departure::Leaving));
+        facts.set_members(staying.into_iter().map(member).collect(), departed.collect());
         facts.set_listed();
         View::of(&facts.into()).unwrap()
     }
@@ -730,4 +734,49 @@ async fn data_that_a_new_placement_leaves_behind_is_named_until_it_is_gone() {
     assert_eq!(found(&cluster, 1), (false, Some(id(2)), String::new()));
     cluster.nodes[&1].facts.set_volume_ready(false);
     assert_eq!(own_data(&cluster.nodes[&1].facts), None);
+}
+
+#[actix::test]
+async fn the_data_of_a_leaving_home_is_to_be_moved_and_not_given_up() {
+    // The last two have no record of their home, and `db` then also runs on the other nodes.
+    for (service, is_recorded) in [("db", true), ("db", false), ("declared", false)] {
+        let mut cluster = Cluster::of(&[1, 2, 3]).await;
+        if is_recorded {
+            cluster.accept(service, 1).await;
+        }
+        cluster.node(1).is_leaving = true;
+        cluster.decide();
+        let of_others =
+            [2, 3].map(|last| alarms::text(service, &cluster.nodes[&last].record, &cluster.view(last), true));
+        let [Some(text), None] = &of_others else { panic!("{of_others:?}") };
+        assert!(text.ends_with(&format!("run `orama service move {service} --to {}`", id(2))), "{text}");
+        cluster.run(&format!("move {service} --to {}", id(2))).await;
+        assert_eq!((cluster.reached(service), cluster.alarms_of(&[service])), (vec![2], vec![]));
+    }
+}
+
+#[actix::test]
+async fn a_node_closes_for_its_erasure_only_without_data_and_then_gains_none() {
+    let mut cluster = Cluster::of(&[1, 2]).await;
+    // As a worker it does not run `log`, which the settings cannot turn off.
+    cluster.workers.insert(id(2));
+    cluster.decide();
+    let (facts, folder) = (cluster.nodes[&2].facts.clone(), cluster.nodes[&2].volume.path().join("each"));
+    let refusal = || close_if_empty(&facts).err().unwrap_or_default();
+    let closed = close_if_empty(&facts).unwrap();
+    for service in ["each", "static"] {
+        cluster.run(&format!("enable {service} --node {}", id(2))).await;
+    }
+    assert_eq!(["each", "static"].map(|service| facts.copies.may_run(service)), [false, true]);
+    // The gateway repeats a command whose connection has ended.
+    assert_eq!(refusal(), "");
+    assert!(!facts.copies.may_run("each"));
+
+    drop(closed);
+    assert!(refusal().contains("has data of each") && facts.copies.may_run("each"), "{}", refusal());
+    std::fs::create_dir(&folder).and_then(|()| std::fs::write(folder.join("rows"), "")).unwrap();
+    cluster.run(&format!("disable each --node {}", id(2))).await;
+    assert!(refusal().contains("has data of each"), "{}", refusal());
+    facts.set_volume_ready(false);
+    assert!(refusal().contains("volume is not open"), "{}", refusal());
 }

@@ -59,6 +59,7 @@ pub use nodes::{Failure, NodeKey};
 pub use operators::{KeyRefused, Operator};
 pub(crate) use retrying::Retrying;
 pub use revocations::{Owners, Revocation};
+pub(crate) use roles::is_placed;
 pub use roles::may_run;
 pub use rotation::{Handover, Rotated};
 pub use seal::Seal;

@@ -30,6 +30,7 @@ mod interrupted;
 mod invite;
 mod laptop;
 mod leave;
+mod leaving_home;
 mod led_by_host;
 mod life_cycle;
 mod live_profile;

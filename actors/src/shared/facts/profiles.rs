@@ -42,6 +42,8 @@ pub struct Profiles {
     pub(super) considered: BTreeSet<String>,
     /// It is `None` until it has been read from the volume.
     pub(super) serving_record: Option<ServingNodes>,
+    /// The number of leave commands that keep services with unshared data off this node.
+    pub(super) closed_by: usize,
 }
 
 pub(super) struct Entry {
@@ -130,6 +132,17 @@ impl Profiles {
         self.services.get(service).is_none_or(|entry| entry.standing.may_run())
             && !self.is_away(node_id, service)
             && self.placement.runs_on(node_id, service)
+    }
+
+    /// `own_id` is `None` until the node is enrolled.
+    pub(super) fn runs_here(&self, own_id: Option<&str>, service: &str) -> bool {
+        let is_closed = self.closed_by > 0 && self.has_unshared_data(service);
+        self.placement.retiring.contains(service)
+            || !is_closed && own_id.is_none_or(|own_id| self.runs_on(own_id, service))
+    }
+
+    pub(super) fn has_unshared_data(&self, service: &str) -> bool {
+        self.services.get(service).is_some_and(|entry| entry.active.get().policy.has_unshared_data())
     }
 
     /// Returns the services with unshared data among `service` and all that it comes after, directly or not. A

@@ -22,6 +22,22 @@ struct Inner {
     profiles: ServiceProfiles,
 }
 
+/// While this exists, no service with unshared data is placed on this node.
+#[must_use]
+pub struct ClosedToData(ServiceProfiles);
+
+impl ClosedToData {
+    pub fn until_reboot(self) {
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for ClosedToData {
+    fn drop(&mut self) {
+        self.0.channel().send_modify(|profiles| profiles.closed_by -= 1);
+    }
+}
+
 impl ServicePlacement {
     pub(super) fn new(node: &LocalNode, profiles: &ServiceProfiles) -> Self {
         Self(Arc::new(Inner { node: node.clone(), profiles: profiles.clone() }))
@@ -33,9 +49,23 @@ impl ServicePlacement {
 
     /// Returns whether the service is placed on this node, or this node is still leaving its Raft group.
     pub fn runs_here(&self, service: &str) -> bool {
-        let is_retiring = self.0.profiles.channel().borrow().placement.retiring.contains(service);
-        is_retiring
-            || self.0.node.variables().is_none_or(|variables| self.runs_on(&variables.node_id, service))
+        let own_id = self.0.node.variables().map(|own| own.node_id);
+        self.0.profiles.channel().borrow().runs_here(own_id.as_deref(), service)
+    }
+
+    /// Keeps services with unshared data off this node, whatever later settings say. Fails with the name of one that
+    /// is placed here already.
+    pub(crate) fn close(&self, _: Publisher<publisher::Serving>) -> Result<ClosedToData, String> {
+        let (own_id, mut placed) = (self.0.node.variables().map(|own| own.node_id), None);
+        self.0.profiles.channel().send_if_modified(|profiles| {
+            let is_placed = |name: &&String| {
+                profiles.has_unshared_data(name) && profiles.runs_here(own_id.as_deref(), name)
+            };
+            placed = profiles.services.keys().find(is_placed).cloned();
+            profiles.closed_by += usize::from(placed.is_none());
+            false
+        });
+        placed.map_or_else(|| Ok(ClosedToData(self.0.profiles.clone())), Err)
     }
 
     /// The other nodes that run the service.

@@ -9,6 +9,7 @@ pub mod dismissal;
 mod interface;
 mod last_vote;
 pub mod leave;
+mod leave_command;
 mod list;
 mod losses;
 pub mod own_data;

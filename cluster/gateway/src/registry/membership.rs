@@ -169,6 +169,14 @@ impl Registry {
                       ON CONFLICT DO NOTHING",
                 values: vec![now.into(), node_id.into()],
             },
+            // These are the records of `membership::losses`.
+            Statement {
+                sql: "DELETE FROM settings WHERE name IN (
+                      SELECT column1 || public_key
+                      FROM wireguard_peers, (VALUES ('only-data:'), ('only-writes:'), ('answered-at:'), ('last-votes:'))
+                      WHERE node_id = ? AND leaving_at IS NOT NULL)",
+                values: vec![node_id.into()],
+            },
             Statement {
                 sql: "DELETE FROM wireguard_peers WHERE node_id = ? AND leaving_at IS NOT NULL",
                 values: vec![node_id.into()],

@@ -14,6 +14,11 @@ pub fn may_run(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, n
     !workers.contains(node_id) || (settings.assigns(node_id, name) && !CONTROL_PLANE_SECRETS.contains(&name))
 }
 
+/// Whether the settings place the service on the node. One that has a home runs only there.
+pub(crate) fn is_placed(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
+    may_run(settings, workers, node_id, name) && settings.service_on(node_id, name).run != Some(false)
+}
+
 impl Registry {
     /// By node id, with those that are still enrolling.
     pub fn workers(&self) -> Result<BTreeSet<String>, SqlError> {

@@ -355,7 +355,7 @@ async fn a_node_leaves_whether_its_agent_answers_or_not() {
     let [[method, path, _, body]] = commands.try_into().unwrap();
     assert_eq!(
         [method.as_str(), path.as_str(), body.as_str()],
-        ["POST", "/v1/agent/command", r#"{"action":"leave"}"#]
+        ["POST", "/v1/agent/command?keep_data=true", r#"{"action":"leave"}"#]
     );
 
     // While the mesh does not answer the node stays in the registry, so that leave can be repeated.

@@ -11,6 +11,7 @@ use orama_protocol::delta::{Delta, digest};
 use orama_protocol::peers::{
     CustodyHolder, CustodyStatus, Endpoints, EndpointsTaken, PeerEndpoint, PeerList, PeersAccepted,
 };
+use orama_protocol::service_data::KEEP_DATA;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, OwnerStatement};
 use serde_json::{Value, json};
 
@@ -44,6 +45,10 @@ struct State {
     update_orders: Vec<Value>,
     refuses_updates: bool,
     refuses_commands: bool,
+    /// It has gained data since its last status.
+    has_new_data: bool,
+    /// It fails its next command, and then reports these fields.
+    after_failure: Option<Value>,
     /// Carries out the next command, before that is answered.
     effect: Option<Box<dyn FnOnce() + Send>>,
     /// It takes orders, and its status does not come.
@@ -178,6 +183,14 @@ impl Member {
         self.state.lock().unwrap().refuses_commands = true;
     }
 
+    pub fn has_new_data(&self, has_some: bool) {
+        self.state.lock().unwrap().has_new_data = has_some;
+    }
+
+    pub fn fails_next_command_and_reports(&self, fields: Value) {
+        self.state.lock().unwrap().after_failure = Some(fields);
+    }
+
     pub fn on_next_command(&self, effect: impl FnOnce() + Send + 'static) {
         self.state.lock().unwrap().effect = Some(Box::new(effect));
     }
@@ -226,7 +239,14 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
         ("POST", "/v1/agent/command") if state.refuses_commands => {
             HttpResponse::Forbidden().json(json!({ "error": "it is not signed" }))
         }
+        ("POST", "/v1/agent/command") if state.has_new_data && request.query_string() == KEEP_DATA => {
+            HttpResponse::Conflict().json(json!({ "error": "cannot leave", "code": "last_copy" }))
+        }
         ("POST", "/v1/agent/command") => {
+            if let Some(fields) = state.after_failure.take() {
+                state.reported = serde_json::from_value(fields).unwrap();
+                return HttpResponse::ServiceUnavailable().finish();
+            }
             let order: Value = serde_json::from_slice(body).unwrap();
             state.commands.push(order.clone());
             if let Some(effect) = state.effect.take() {

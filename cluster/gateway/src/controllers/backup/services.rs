@@ -25,7 +25,7 @@ use crate::clients::backup::rqlite::Database;
 use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clients::status;
 use crate::node::{Node, Role};
-use crate::registry::{Blocking as _, Registry, may_run};
+use crate::registry::{Blocking as _, Registry, is_placed, may_run};
 
 const STATUS_LIMIT: Duration = Duration::from_secs(10);
 /// A node may be compromised, and each name it reports becomes an object.
@@ -216,10 +216,6 @@ fn placed(
     reachable: bool,
 ) -> usize {
     nodes.iter().filter(|(id, is)| *is == reachable && is_placed(settings, workers, id, name)).count()
-}
-
-fn is_placed(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
-    may_run(settings, workers, node_id, name) && settings.service_on(node_id, name).run != Some(false)
 }
 
 impl Service {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use orama_backup::pins::{FORMAT, Pin};
 use orama_config::settings::{Document, Settings};
+use orama_protocol::service_data::OwnData;
 use orama_protocol::statement::Body as _;
 use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
@@ -23,7 +24,7 @@ use crate::clients::backup::ipfs::Peer;
 use crate::clients::backup::{Endpoint, first_of};
 use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clients::status;
-use crate::registry::{Blocking as _, Leave, Leaving, Node, Role, may_run};
+use crate::registry::{Blocking as _, Leave, Leaving, Node, Role, is_placed, may_run};
 
 /// A node that is silent for longer counts as having no copies.
 const PATIENCE: Duration = Duration::from_secs(5);
@@ -35,6 +36,8 @@ struct Survey {
     nodes: Vec<Node>,
     statuses: Vec<Option<StatusWithTrials>>,
     leaving: BTreeMap<String, Leaving>,
+    /// The sequence number that the settings had before the nodes were asked.
+    sequence: u64,
 }
 
 impl Survey {
@@ -73,6 +76,7 @@ impl Membership {
             let (fork, data) = (own_data::fork(&own.status), own_data::lost_with(&node.node_id, own));
             self.note_fork(node, &own.status).await?;
             self.note_loss(node, Kind::OwnData, data.clone()).await?;
+            self.note_answer(node, survey.sequence).await?;
             if own.status.phase != NodePhase::Running {
                 return self.reported_loss(node).await;
             }
@@ -81,10 +85,19 @@ impl Membership {
             return Ok(fork.or(data));
         }
         let others = Vec::from_iter(survey.statuses.iter().flatten());
-        let serves = others.iter().any(|it| own_data::served_by(it, &node.node_id).next().is_some());
-        let is_in_doubt = serves || !survey.leaving.contains_key(&node.node_id);
-        let known = self.reported_loss(node).await?;
-        Ok(own_data::in_doubt(&node.node_id, &others).filter(|_| is_in_doubt).or(known))
+        if !survey.leaving.contains_key(&node.node_id) {
+            let known = self.reported_loss(node).await?;
+            return Ok(own_data::in_doubt(&node.node_id, &others, |_, _| true).or(known));
+        }
+        // A service without a home may have started on the node after its last answer.
+        let (revisions, (_, workers)) = (self.settings_since_answer(node).await?, self.placement().await?);
+        let may_have = |service: &str, data: &OwnData| {
+            !(data.runs_only_at_home && data.home.is_some())
+                && revisions.iter().any(|settings| is_placed(settings, &workers, &node.node_id, service))
+        };
+        Ok(own_data::in_doubt(&node.node_id, &others, |_, _| false)
+            .or(self.reported_loss(node).await?)
+            .or_else(|| own_data::in_doubt(&node.node_id, &others, may_have).map(own_data::or_erased)))
     }
 
     /// Returns the data that the settings send to this node, and that its status does not show yet. Once this check has
@@ -100,15 +113,11 @@ impl Membership {
         let own = survey.status_of(node).filter(|own| own.own_data.is_some());
         let statuses = own.map_or_else(|| survey.statuses.iter().flatten().collect(), |own| vec![own]);
         let placed = settings.lenient().0;
-        let runs = |service: &str| {
-            let is_off = placed.service_on(&node.node_id, service).run == Some(false);
-            !is_off && may_run(&placed, &workers, &node.node_id, service)
-        };
+        let runs = |service: &str| is_placed(&placed, &workers, &node.node_id, service);
         let Some(loss) = own_data::new_home(node, &settings, &statuses, runs) else {
             return Ok(own_data::unfinished_move(node, &settings));
         };
-        // The reason is stored, since the node may take the data and go down before its status shows that. The other
-        // nodes' statuses would not hold the leave then, because they report a leaving home as gone.
+        // The reason is stored, since the node may take the data and go down before its status shows that.
         self.note_loss(node, Kind::OwnData, Some(loss.clone())).await?;
         Ok(Some(loss))
     }
@@ -154,7 +163,30 @@ impl Membership {
         self.stranded_pin(node, survey).await
     }
 
+    /// As [`Self::last_copy`], but only for unshared data and forks, which takes at most [`PATIENCE`].
+    pub(super) async fn last_own_data(
+        self: &Arc<Self>,
+        agents: &Agents,
+        node: &Node,
+    ) -> Result<Option<Loss>, SqlError> {
+        let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
+        self.own_data_of(node, &survey).await
+    }
+
+    /// Returns false for a forced leave and for the last node.
+    pub(super) async fn can_be_held_back(self: &Arc<Self>, node: &Node) -> Result<bool, SqlError> {
+        Ok(self.empty_survey(node).await?.is_some())
+    }
+
     async fn survey(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Survey>, SqlError> {
+        let Some(survey) = self.empty_survey(node).await? else { return Ok(None) };
+        let statuses =
+            join_all(survey.nodes.iter().map(|it| status::agent_with_trials(agents, it, PATIENCE))).await;
+        Ok(Some(Survey { statuses: statuses.into_iter().map(Result::ok).collect(), ..survey }))
+    }
+
+    /// Returns a survey without statuses, or `None` if nothing can hold the node back.
+    async fn empty_survey(self: &Arc<Self>, node: &Node) -> Result<Option<Survey>, SqlError> {
         let (mut nodes, leaving) =
             self.store(|this| Ok((this.registry.nodes()?, this.registry.leaving()?))).await?;
         nodes.retain(|other| other.role == Role::Agent && other.confirmed_at.is_some());
@@ -162,12 +194,17 @@ impl Membership {
         if is_forced || nodes.len() < 2 || nodes.iter().all(|other| other.node_id != node.node_id) {
             return Ok(None);
         }
-        let statuses = join_all(nodes.iter().map(|it| status::agent_with_trials(agents, it, PATIENCE))).await;
-        Ok(Some(Survey { nodes, statuses: statuses.into_iter().map(Result::ok).collect(), leaving }))
+        let settings = self.store(|this| default_if_damaged(this.registry.statement(Document::KIND))).await?;
+        Ok(Some(Survey {
+            nodes,
+            statuses: Vec::new(),
+            leaving,
+            sequence: settings.map_or(0, |it| it.sequence),
+        }))
     }
 
     async fn stranded_pin(self: &Arc<Self>, node: &Node, survey: Survey) -> Result<Option<String>, SqlError> {
-        let Survey { nodes, statuses, leaving } = survey;
+        let Survey { nodes, statuses, leaving, .. } = survey;
         let (settings, workers) = self.placement().await?;
         let runs = |node: &Node, name: &str| may_run(&settings, &workers, &node.node_id, name);
         let declared = nodes.iter().zip(&statuses).find_map(|(other, status)| {

@@ -5,29 +5,24 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_web::web::Bytes;
 use futures_util::{StreamExt as _, stream};
 use orama_keyshare::K_MIN;
 use orama_protocol::gateway::{LeaveProgress, LeaveWait};
-use orama_protocol::peers::{CustodyStatus, LEAVE_LIMIT};
+use orama_protocol::peers::CustodyStatus;
 use orama_protocol::sites::COMMITTEE_SIZE;
-use serde_json::json;
-use tokio::time::sleep;
 
 use super::book::Outcome;
 use super::cluster::Cluster;
+use super::own_data::Loss;
 use super::seen::Seen;
 use super::{AT_ONCE, ListError, Membership, shrink, visit};
-use crate::clients::agents::{Agents, Ask, AskError};
+use crate::clients::agents::Agents;
 use crate::clients::mesh::MeshError;
 use crate::clients::sql::SqlError;
 use crate::clients::status::{self, is_moving};
 use crate::clock::{now, rfc3339};
 use crate::registry::{Blocking as _, Leave, Leaving, Node, Role};
 
-/// How often a node is told that cannot be reached, and the pause between.
-const TELL_TRIES: u32 = 3;
-const TELL_PAUSE: Duration = Duration::from_secs(1);
 /// Pause between attempts to remove a node whose turn has come.
 pub const FINISH_PAUSE: Duration = Duration::from_secs(15);
 
@@ -184,13 +179,16 @@ impl Membership {
         }
     }
 
+    async fn hold_back(&self, node: &Node, loss: &Loss) -> FinishError {
+        self.held_back.lock().await.insert(node.public_key.clone(), loss.to_string());
+        FinishError::LastCopy(loss.to_string())
+    }
+
     /// Lets the node erase itself, and removes peer and row; nothing when somebody else did so already.
     pub async fn finish_leave(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<(), FinishError> {
         // Again, as the reshare takes time. Outside the lock, so that it never delays a forced leave.
         if let Some(loss) = self.last_copy(agents, node).await? {
-            let why = loss.to_string();
-            self.held_back.lock().await.insert(node.public_key.clone(), why.clone());
-            return Err(FinishError::LastCopy(why));
+            return Err(self.hold_back(node, &loss).await);
         }
         self.held_back.lock().await.remove(&node.public_key);
         let _one_at_a_time = self.finishing.lock().await;
@@ -202,10 +200,10 @@ impl Membership {
         }
         let enrolled = node.role == Role::Agent;
         if enrolled {
-            let public_key = node.public_key.clone();
-            let dismissal = self.store(move |this| this.registry.dismissal(&public_key)).await?;
             self.send_last_list(agents, node).await;
-            tell(agents, node, dismissal).await;
+            if let Some(loss) = self.command_leave(agents, node).await? {
+                return Err(self.hold_back(node, &loss).await);
+            }
         }
         let (node_id, public_key) = (node.node_id.clone(), node.public_key.clone());
         self.blocking(move |this| {
@@ -218,40 +216,11 @@ impl Membership {
         })
         .await?;
         tracing::info!(node_id = node.node_id, "removed");
-        self.forget_losses(node).await;
+        self.forks_noted.lock().await.remove(&node.public_key);
         self.changed.notify_one();
         // Guardians are told of one that was forced out.
         self.recheck_guardians.notify_one();
         Ok(())
-    }
-}
-
-/// Best effort: a dead node must be able to leave. One whose agent knows of no leave, or cannot do it, is stopped.
-async fn tell(agents: &Agents, node: &Node, dismissal: Option<String>) {
-    let leave = match dismissal {
-        Some(signature) => json!({ "action": "leave", "dismissal": signature }),
-        None => json!({ "action": "leave" }),
-    };
-    for order in [leave, json!({ "action": "stop" })] {
-        let order = Bytes::from(order.to_string());
-        let mut tries = 1..TELL_TRIES;
-        let answer = loop {
-            match agents.ask_for(node, Ask::Post("/v1/agent/command", order.clone()), LEAVE_LIMIT).await {
-                // A connection that ended just then must not leave a node behind that knows nothing of it.
-                Err(AskError::Unreachable { .. }) if tries.next().is_some() => sleep(TELL_PAUSE).await,
-                answer => break answer,
-            }
-        };
-        match answer {
-            Ok(reply) if reply.status.is_success() => return,
-            Ok(reply) => {
-                tracing::warn!(node_id = node.node_id, status = %reply.status, "a leaving node refused a command")
-            }
-            Err(error) => {
-                tracing::warn!(node_id = node.node_id, %error, "cannot send the leave command");
-                return;
-            }
-        }
     }
 }
 

@@ -1,9 +1,10 @@
 //! What each node last said that it alone has. The registry keeps it, since a locked node no longer says so, and the
-//! leader may change meanwhile.
+//! leader may change meanwhile. `Registry::remove_leaving` deletes these records with the node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use orama_config::settings::{Document, Settings};
 use orama_protocol::agent::Status;
 use orama_protocol::states::NodePhase;
 
@@ -35,7 +36,37 @@ fn last_votes_record(node: &Node) -> String {
     format!("last-votes:{}", node.public_key)
 }
 
+fn answer_record(node: &Node) -> String {
+    format!("answered-at:{}", node.public_key)
+}
+
 impl Membership {
+    /// Records the sequence number that the settings had when the node last reported its data.
+    pub(super) async fn note_answer(self: &Arc<Self>, node: &Node, sequence: u64) -> Result<(), SqlError> {
+        let record = answer_record(node);
+        self.store(move |this| match default_if_damaged(this.registry.record::<u64>(&record))? {
+            Some(known) if known == sequence => Ok(()),
+            Some(_) | None => this.registry.set_record(&record, &sequence),
+        })
+        .await
+    }
+
+    /// Returns the current settings, and the earlier ones that have been in force since [`Self::note_answer`].
+    pub(super) async fn settings_since_answer(
+        self: &Arc<Self>,
+        node: &Node,
+    ) -> Result<Vec<Settings>, SqlError> {
+        let record = answer_record(node);
+        self.store(move |this| {
+            let since = default_if_damaged(this.registry.record(&record))?.unwrap_or(u64::MAX);
+            let revisions = default_if_damaged(this.registry.revisions())?;
+            let earlier = revisions.iter().filter(|it| it.statement.sequence >= since);
+            let earlier = earlier.filter_map(|it| Some(Document::of(&it.statement).ok()?.lenient().0));
+            Ok(earlier.chain([default_if_damaged(this.registry.settings())?]).collect())
+        })
+        .await
+    }
+
     /// Adds `services` to those whose last voter this node has been since its leave began, and returns them all.
     pub(super) async fn note_last_votes(
         self: &Arc<Self>,
@@ -78,21 +109,6 @@ impl Membership {
             None => this.registry.remove_record(&record),
         })
         .await
-    }
-
-    /// Best effort, since no other node will have this WireGuard key.
-    pub(super) async fn forget_losses(self: &Arc<Self>, node: &Node) {
-        self.forks_noted.lock().await.remove(&node.public_key);
-        let records = Kind::ALL.map(|kind| kind.record(node)).into_iter().chain([last_votes_record(node)]);
-        for record in records {
-            let removed = self.store(move |this| match this.registry.record_text(&record)? {
-                Some(_) => this.registry.remove_record(&record),
-                None => Ok(()),
-            });
-            if let Err(error) = removed.await {
-                tracing::debug!(node_id = node.node_id, %error, "cannot remove a record of a former node");
-            }
-        }
     }
 
     /// Records a fork when a visit first shows it, and its end. A node that is not running may not know of one yet.

@@ -27,10 +27,16 @@ impl std::fmt::Display for Loss {
     }
 }
 
-/// What may be lost with a node that is locked or unreachable, according to the `others`.
-pub(super) fn in_doubt(node_id: &str, others: &[&StatusWithTrials]) -> Option<Loss> {
+/// What may be lost with a node that is locked or unreachable, according to the `others`. Besides the services that it
+/// serves, those count for which `may_have` is true.
+pub(super) fn in_doubt(
+    node_id: &str,
+    others: &[&StatusWithTrials],
+    may_have: impl Fn(&str, &OwnData) -> bool,
+) -> Option<Loss> {
     let served = others.iter().find_map(|other| served_by(other, node_id).next());
-    let any = || others.iter().find_map(|other| other.own_data.as_ref()?.keys().next());
+    let mut all = others.iter().flat_map(|other| other.own_data.iter().flatten());
+    let mut any = || all.find(|(name, data)| may_have(name, data)).map(|(name, _)| name);
     let what = match served {
         Some(name) => format!("has the data of {}", printable(name)),
         None => format!("may have data of {}", printable(any()?)),
@@ -71,6 +77,22 @@ pub(super) fn lost_with(node_id: &str, own: &StatusWithTrials) -> Option<Loss> {
         what: what(&printable(name)),
         next: "move it or give it up as in docs/operate/own-data.md, or force it and lose the data".into(),
     })
+}
+
+/// Returns the loss for a node that has refused the leave command. Its next status names the service.
+pub(super) fn refused() -> Loss {
+    Loss {
+        what: "may have gained data that no other node has".into(),
+        next: "bring it back if it is down, or force it and lose the data".into(),
+    }
+}
+
+/// Rewords the step for a silent node that may have carried out its leave command.
+pub(super) fn or_erased(loss: Loss) -> Loss {
+    Loss {
+        next: format!("if it has erased itself, force it, which loses nothing; otherwise {}", loss.next),
+        ..loss
+    }
 }
 
 /// Returns a loss if a move has stopped a service, and its next step would make this node the home.

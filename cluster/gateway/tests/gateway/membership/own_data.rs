@@ -74,6 +74,78 @@ async fn a_leave_that_has_begun_waits_while_the_node_has_data() {
     assert_eq!(leave(&gateway, 5, false).await.0, 200);
 }
 
+#[actix_web::test]
+async fn a_node_that_gains_data_after_its_last_status_stays_unless_it_is_forced_out() {
+    for is_forced in [false, true] {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        members[0].has_new_data(true);
+        gateway.run().await;
+        let (status, body) = leave(&gateway, 5, false).await;
+        assert!(status == 202 && members[0].commands().is_empty(), "{status}: {body}");
+        members[0].has_new_data(is_forced);
+        assert_eq!(leave(&gateway, 5, is_forced).await.0, 200);
+        for kind in ["only-data:", "answered-at:"] {
+            assert!(gateway.registry().records::<Value>(kind).unwrap().is_empty(), "{kind}");
+        }
+        assert_eq!(members[0].commands()[0]["action"], "leave");
+    }
+}
+
+#[actix_web::test]
+async fn the_last_node_leaves_with_its_data() {
+    let (mut gateway, members) = cluster(&[5]).await;
+    members[0].has_new_data(true);
+    gateway.run().await;
+    assert_eq!(leave(&gateway, 5, false).await.0, 200);
+    assert_eq!(members[0].commands()[0]["action"], "leave");
+}
+
+fn store_settings(gateway: &Gateway, sequence: u64, text: &str) {
+    let settings = Document::parse(text, &Document::default()).unwrap();
+    let cluster = gateway.registry().cluster().unwrap().id;
+    gateway.registry().put_statement(&settings.draft(&cluster, sequence, &[7; 32]).unwrap()).unwrap();
+}
+
+#[actix_web::test]
+async fn a_leaving_node_that_falls_silent_stays_if_a_service_may_have_started_since_its_last_answer() {
+    const OFF: &str = "services.each.run = false";
+    // The second service runs only at its home, but has none yet.
+    let (per_node, homeless) = (json!({}), json!({ "runs_only_at_home": true }));
+    for (each, later, is_held) in
+        [(&per_node, &[""][..], true), (&homeless, &["", OFF], true), (&per_node, &[OFF], false)]
+    {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        let db = json!({ "runs_only_at_home": true, "home": id(&gateway, 6) });
+        store_settings(&gateway, 1, "");
+        store_settings(&gateway, 2, OFF);
+        gateway.run().await;
+        // The node reports no data, and its leave is refused for another reason.
+        members[0].reports(with_voters(&gateway, true, &[5]));
+        members[1].reports(with_voters(&gateway, true, &[5]));
+        assert_refused(&gateway, 5, "may be the last voter").await;
+        members[0].stop().await;
+        members[1].reports(json!({ "own_data": { "db": db, "each": each } }));
+        (3..).zip(later).for_each(|(sequence, text)| store_settings(&gateway, sequence, text));
+        gateway
+            .registry()
+            .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
+            .unwrap();
+        let (status, body) = leave(&gateway, 5, false).await;
+        let found = (status, body.to_string().contains("may have data of each"));
+        assert_eq!(found, if is_held { (202, true) } else { (200, false) }, "{later:?}: {body}");
+    }
+}
+
+#[actix_web::test]
+async fn a_node_that_does_not_confirm_its_leave_command_is_asked_for_its_data_again() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    members[0].fails_next_command_and_reports(json!({ "own_data": { "db": { "has_copy": true } } }));
+    gateway.run().await;
+    let (status, body) = leave(&gateway, 5, false).await;
+    assert!(status == 202 && body.to_string().contains("has data of db"), "{status}: {body}");
+    assert!(members[0].commands().is_empty());
+}
+
 /// Stores settings with one record of a home, as the owner's statement with this sequence number.
 fn store_home(gateway: &Gateway, sequence: u64, home: &Home) {
     let settings = Document::default().with_home("db", home);
@@ -129,7 +201,9 @@ async fn a_leaving_node_that_goes_down_while_it_becomes_a_home_is_not_removed() 
             .registry()
             .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
             .unwrap();
-        members.iter().for_each(|member| member.reports(json!({ "own_data": { "db": {} } })));
+        let db = json!({ "runs_only_at_home": true, "home": id(&gateway, 6) });
+        let reported = json!({ "own_data": { "db": db } });
+        members.iter().for_each(|member| member.reports(reported.clone()));
         if is_down_first {
             members[0].reports(json!({}));
             members[0].is_locked(None);
@@ -141,8 +215,7 @@ async fn a_leaving_node_that_goes_down_while_it_becomes_a_home_is_not_removed() 
         };
         assert_stays().await;
         members[0].is_locked(None);
-        let gone = json!({ "home": id(&gateway, 5), "is_home_gone": true, "generation": 2 });
-        members[1].reports(json!({ "own_data": { "db": gone } }));
+        members[1].reports(json!({}));
         assert_stays().await;
     }
 }
