@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use orama_backup::pins::{FORMAT, Pin};
 use orama_config::settings::{Document, Settings};
-use orama_protocol::service_data::OwnData;
 use orama_protocol::statement::Body as _;
 use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
@@ -48,10 +47,14 @@ impl Survey {
 }
 
 impl Membership {
-    /// What would be lost with the node, which must therefore stay for now. Nothing holds back a forced leave, or the
-    /// last node.
+    /// What would be lost with the node, which must therefore stay for now. Nothing holds back a forced leave, or a
+    /// node that was the last when its leave began.
     pub async fn last_copy(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Loss>, SqlError> {
-        let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
+        let Some(survey) = self.survey(agents, node).await? else {
+            // The answer is from an earlier attempt to leave, when the node was not the last.
+            self.note_answer(node, None).await?;
+            return Ok(None);
+        };
         if let Some(loss) = self.own_data_of(node, &survey).await? {
             return Ok(Some(loss));
         }
@@ -76,7 +79,7 @@ impl Membership {
             let (fork, data) = (own_data::fork(&own.status), own_data::lost_with(&node.node_id, own));
             self.note_fork(node, &own.status).await?;
             self.note_loss(node, Kind::OwnData, data.clone()).await?;
-            self.note_answer(node, survey.sequence).await?;
+            self.note_answer(node, Some(survey.sequence)).await?;
             if own.status.phase != NodePhase::Running {
                 return self.reported_loss(node).await;
             }
@@ -85,19 +88,15 @@ impl Membership {
             return Ok(fork.or(data));
         }
         let others = Vec::from_iter(survey.statuses.iter().flatten());
+        let known = self.reported_loss(node).await?;
         if !survey.leaving.contains_key(&node.node_id) {
-            let known = self.reported_loss(node).await?;
-            return Ok(own_data::in_doubt(&node.node_id, &others, |_, _| true).or(known));
+            return Ok(own_data::in_doubt(&node.node_id, &others).or(known));
         }
-        // A service without a home may have started on the node after its last answer.
         let (revisions, (_, workers)) = (self.settings_since_answer(node).await?, self.placement().await?);
-        let may_have = |service: &str, data: &OwnData| {
-            !(data.runs_only_at_home && data.home.is_some())
-                && revisions.iter().any(|settings| is_placed(settings, &workers, &node.node_id, service))
-        };
-        Ok(own_data::in_doubt(&node.node_id, &others, |_, _| false)
-            .or(self.reported_loss(node).await?)
-            .or_else(|| own_data::in_doubt(&node.node_id, &others, may_have).map(own_data::or_erased)))
+        let was_placed =
+            |service: &str| revisions.iter().any(|it| is_placed(it, &workers, &node.node_id, service));
+        let is_locked = survey.status_of(node).is_some();
+        Ok(known.or_else(|| own_data::gained_since_answer(&node.node_id, &others, was_placed, is_locked)))
     }
 
     /// Returns the data that the settings send to this node, and that its status does not show yet. Once this check has
@@ -173,7 +172,7 @@ impl Membership {
         self.own_data_of(node, &survey).await
     }
 
-    /// Returns false for a forced leave and for the last node.
+    /// Returns whether [`Self::last_copy`] applies to the node.
     pub(super) async fn can_be_held_back(self: &Arc<Self>, node: &Node) -> Result<bool, SqlError> {
         Ok(self.empty_survey(node).await?.is_some())
     }
@@ -191,7 +190,13 @@ impl Membership {
             self.store(|this| Ok((this.registry.nodes()?, this.registry.leaving()?))).await?;
         nodes.retain(|other| other.role == Role::Agent && other.confirmed_at.is_some());
         let is_forced = leaving.get(&node.node_id).is_some_and(|it| it.how != Leave::Orderly);
-        if is_forced || nodes.len() < 2 || nodes.iter().all(|other| other.node_id != node.node_id) {
+        if is_forced || nodes.iter().all(|other| other.node_id != node.node_id) {
+            return Ok(None);
+        }
+        // The others may be forced out while a leave waits, which gives up none of this node's data.
+        if nodes.len() < 2
+            && !(leaving.contains_key(&node.node_id) && self.last_answer(node).await?.is_some())
+        {
             return Ok(None);
         }
         let settings = self.store(|this| default_if_damaged(this.registry.statement(Document::KIND))).await?;

@@ -23,11 +23,11 @@ const TRIES: u32 = 3;
 const PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Answer {
+enum Delivery {
     Done,
     HasData,
     Refused,
-    Silent,
+    Unreachable,
 }
 
 impl Membership {
@@ -44,24 +44,24 @@ impl Membership {
             None => json!({ "action": "leave" }),
         };
         let path = if self.can_be_held_back(node).await? { &format!("{PATH}?{KEEP_DATA}") } else { PATH };
-        let answer = send(agents, node, path, &leave).await;
-        let loss = match answer {
-            Answer::Done => None,
-            Answer::HasData => {
+        let delivery = send(agents, node, path, &leave).await;
+        let loss = match delivery {
+            Delivery::Done => None,
+            Delivery::HasData => {
                 self.note_loss(node, Kind::OwnData, Some(own_data::refused())).await?;
                 Some(own_data::refused())
             }
             // The node may not have looked at its data, or its refusal may have been lost.
-            Answer::Refused | Answer::Silent => self.last_own_data(agents, node).await?,
+            Delivery::Refused | Delivery::Unreachable => self.last_own_data(agents, node).await?,
         };
-        if answer == Answer::Refused && loss.is_none() {
+        if delivery == Delivery::Refused && loss.is_none() {
             send(agents, node, PATH, &json!({ "action": "stop" })).await;
         }
         Ok(loss)
     }
 }
 
-async fn send(agents: &Agents, node: &Node, path: &str, command: &Value) -> Answer {
+async fn send(agents: &Agents, node: &Node, path: &str, command: &Value) -> Delivery {
     let (body, mut tries) = (Bytes::from(command.to_string()), 1..TRIES);
     loop {
         match agents.ask_for(node, Ask::Post(path, body.clone()), LEAVE_LIMIT).await {
@@ -69,14 +69,14 @@ async fn send(agents: &Agents, node: &Node, path: &str, command: &Value) -> Answ
             Err(AskError::Unreachable { .. }) if tries.next().is_some() => sleep(PAUSE).await,
             Err(error) => {
                 tracing::warn!(node_id = node.node_id, %error, "cannot send the leave command");
-                return Answer::Silent;
+                return Delivery::Unreachable;
             }
-            Ok(reply) if reply.status.is_success() => return Answer::Done,
+            Ok(reply) if reply.status.is_success() => return Delivery::Done,
             Ok(reply) => {
                 tracing::warn!(node_id = node.node_id, status = %reply.status, "a leaving node refused a command");
                 let error = serde_json::from_slice::<Value>(&reply.body).unwrap_or_default();
                 let has_data = error["code"] == ErrorCode::LastCopy.name();
-                return if has_data { Answer::HasData } else { Answer::Refused };
+                return if has_data { Delivery::HasData } else { Delivery::Refused };
             }
         }
     }

@@ -41,24 +41,33 @@ fn answer_record(node: &Node) -> String {
 }
 
 impl Membership {
-    /// Records the sequence number that the settings had when the node last reported its data.
-    pub(super) async fn note_answer(self: &Arc<Self>, node: &Node, sequence: u64) -> Result<(), SqlError> {
+    /// Returns the sequence number that the settings had when the node last reported its data to a leave.
+    pub(super) async fn last_answer(self: &Arc<Self>, node: &Node) -> Result<Option<u64>, SqlError> {
         let record = answer_record(node);
-        self.store(move |this| match default_if_damaged(this.registry.record::<u64>(&record))? {
-            Some(known) if known == sequence => Ok(()),
-            Some(_) | None => this.registry.set_record(&record, &sequence),
+        self.store(move |this| default_if_damaged(this.registry.record(&record))).await
+    }
+
+    pub(super) async fn note_answer(
+        self: &Arc<Self>,
+        node: &Node,
+        sequence: Option<u64>,
+    ) -> Result<(), SqlError> {
+        let (record, known) = (answer_record(node), self.last_answer(node).await?);
+        self.store(move |this| match sequence {
+            _ if known == sequence => Ok(()),
+            Some(sequence) => this.registry.set_record(&record, &sequence),
+            None => this.registry.remove_record(&record),
         })
         .await
     }
 
-    /// Returns the current settings, and the earlier ones that have been in force since [`Self::note_answer`].
+    /// Returns the current settings, and the earlier ones that have been in force since [`Self::last_answer`].
     pub(super) async fn settings_since_answer(
         self: &Arc<Self>,
         node: &Node,
     ) -> Result<Vec<Settings>, SqlError> {
-        let record = answer_record(node);
+        let since = self.last_answer(node).await?.unwrap_or(u64::MAX);
         self.store(move |this| {
-            let since = default_if_damaged(this.registry.record(&record))?.unwrap_or(u64::MAX);
             let revisions = default_if_damaged(this.registry.revisions())?;
             let earlier = revisions.iter().filter(|it| it.statement.sequence >= since);
             let earlier = earlier.filter_map(|it| Some(Document::of(&it.statement).ok()?.lenient().0));

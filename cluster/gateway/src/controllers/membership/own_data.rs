@@ -27,16 +27,10 @@ impl std::fmt::Display for Loss {
     }
 }
 
-/// What may be lost with a node that is locked or unreachable, according to the `others`. Besides the services that it
-/// serves, those count for which `may_have` is true.
-pub(super) fn in_doubt(
-    node_id: &str,
-    others: &[&StatusWithTrials],
-    may_have: impl Fn(&str, &OwnData) -> bool,
-) -> Option<Loss> {
+/// What may be lost with a node that is locked or unreachable, according to the `others`.
+pub(super) fn in_doubt(node_id: &str, others: &[&StatusWithTrials]) -> Option<Loss> {
     let served = others.iter().find_map(|other| served_by(other, node_id).next());
-    let mut all = others.iter().flat_map(|other| other.own_data.iter().flatten());
-    let mut any = || all.find(|(name, data)| may_have(name, data)).map(|(name, _)| name);
+    let any = || others.iter().find_map(|other| other.own_data.as_ref()?.keys().next());
     let what = match served {
         Some(name) => format!("has the data of {}", printable(name)),
         None => format!("may have data of {}", printable(any()?)),
@@ -87,12 +81,28 @@ pub(super) fn refused() -> Loss {
     }
 }
 
-/// Rewords the step for a silent node that may have carried out its leave command.
-pub(super) fn or_erased(loss: Loss) -> Loss {
-    Loss {
-        next: format!("if it has erased itself, force it, which loses nothing; otherwise {}", loss.next),
-        ..loss
-    }
+/// As [`in_doubt`], for a leaving node that had no data when it last answered. `was_placed` says whether any settings
+/// since then place a service on it. Unless the node is locked, it may have carried out its leave command.
+pub(super) fn gained_since_answer(
+    node_id: &str,
+    others: &[&StatusWithTrials],
+    was_placed: impl Fn(&str) -> bool,
+    is_locked: bool,
+) -> Option<Loss> {
+    let is_elsewhere = |data: &OwnData| {
+        data.runs_only_at_home && data.home.as_ref().is_some_and(|home| home != node_id || data.is_home_gone)
+    };
+    let mut all = others.iter().flat_map(|other| other.own_data.iter().flatten());
+    let (name, _) = all.find(|(name, data)| !is_elsewhere(data) && was_placed(name))?;
+    let erased = if is_locked {
+        ""
+    } else {
+        "if its console shows a registration code, it is erased, so force it; otherwise "
+    };
+    Some(Loss {
+        what: format!("may have data of {}, and is locked or unreachable", printable(name)),
+        next: format!("{erased}bring it back, or force it and lose what no backup has"),
+    })
 }
 
 /// Returns a loss if a move has stopped a service, and its next step would make this node the home.

@@ -92,12 +92,22 @@ async fn a_node_that_gains_data_after_its_last_status_stays_unless_it_is_forced_
 }
 
 #[actix_web::test]
-async fn the_last_node_leaves_with_its_data() {
-    let (mut gateway, members) = cluster(&[5]).await;
-    members[0].has_new_data(true);
-    gateway.run().await;
-    assert_eq!(leave(&gateway, 5, false).await.0, 200);
-    assert_eq!(members[0].commands()[0]["action"], "leave");
+async fn the_last_node_leaves_with_its_data_unless_its_leave_began_beside_others() {
+    for has_begun in [false, true] {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        members[0].reports(json!({ "own_data": { "db": { "has_copy": true } } }));
+        members[0].has_new_data(true);
+        gateway.run().await;
+        assert_refused(&gateway, 5, "has data of db").await;
+        if has_begun {
+            let how = orama_gateway::registry::Leave::Orderly;
+            gateway.registry().begin_leaving(&id(&gateway, 5), how, 1).unwrap();
+        }
+        assert_eq!(leave(&gateway, 6, true).await.0, 200);
+        let (status, body) = leave(&gateway, 5, false).await;
+        let found = (status, members[0].commands().len());
+        assert_eq!(found, if has_begun { (202, 0) } else { (200, 1) }, "{body}");
+    }
 }
 
 fn store_settings(gateway: &Gateway, sequence: u64, text: &str) {
@@ -107,13 +117,15 @@ fn store_settings(gateway: &Gateway, sequence: u64, text: &str) {
 }
 
 #[actix_web::test]
-async fn a_leaving_node_that_falls_silent_stays_if_a_service_may_have_started_since_its_last_answer() {
+async fn a_leaving_node_that_goes_down_stays_if_a_service_may_have_started_since_its_last_answer() {
     const OFF: &str = "services.each.run = false";
-    // The second service runs only at its home, but has none yet.
-    let (per_node, homeless) = (json!({}), json!({ "runs_only_at_home": true }));
-    for (each, later, is_held) in
-        [(&per_node, &[""][..], true), (&homeless, &["", OFF], true), (&per_node, &[OFF], false)]
-    {
+    // The first two services have no home. The node is the home of the others, and has given their data up.
+    for (runs_only_at_home, is_home, later, is_held) in [
+        (false, false, &[""][..], true),
+        (true, false, &["", OFF], true),
+        (true, true, &[""], true),
+        (true, true, &[OFF], false),
+    ] {
         let (mut gateway, members) = cluster(&[5, 6]).await;
         let db = json!({ "runs_only_at_home": true, "home": id(&gateway, 6) });
         store_settings(&gateway, 1, "");
@@ -124,6 +136,8 @@ async fn a_leaving_node_that_falls_silent_stays_if_a_service_may_have_started_si
         members[1].reports(with_voters(&gateway, true, &[5]));
         assert_refused(&gateway, 5, "may be the last voter").await;
         members[0].stop().await;
+        let each =
+            json!({ "runs_only_at_home": runs_only_at_home, "home": is_home.then(|| id(&gateway, 5)) });
         members[1].reports(json!({ "own_data": { "db": db, "each": each } }));
         (3..).zip(later).for_each(|(sequence, text)| store_settings(&gateway, sequence, text));
         gateway
