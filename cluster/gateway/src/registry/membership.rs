@@ -173,7 +173,8 @@ impl Registry {
             Statement {
                 sql: "DELETE FROM settings WHERE name IN (
                       SELECT column1 || public_key
-                      FROM wireguard_peers, (VALUES ('only-data:'), ('only-writes:'), ('answered-at:'), ('last-votes:'))
+                      FROM wireguard_peers,
+                           (VALUES ('only-data:'), ('only-writes:'), ('answered-at:'), ('last-votes:'), ('last-node:'))
                       WHERE node_id = ? AND leaving_at IS NOT NULL)",
                 values: vec![node_id.into()],
             },

@@ -50,11 +50,7 @@ impl Membership {
     /// What would be lost with the node, which must therefore stay for now. Nothing holds back a forced leave, or a
     /// node that was the last when its leave began.
     pub async fn last_copy(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Loss>, SqlError> {
-        let Some(survey) = self.survey(agents, node).await? else {
-            // The answer is from an earlier attempt to leave, when the node was not the last.
-            self.note_answer(node, None).await?;
-            return Ok(None);
-        };
+        let Some(survey) = self.survey(agents, node).await? else { return Ok(None) };
         if let Some(loss) = self.own_data_of(node, &survey).await? {
             return Ok(Some(loss));
         }
@@ -72,14 +68,11 @@ impl Membership {
     /// Returns the data that only this node has. A node that has begun to leave becomes unreachable when it erases
     /// itself, so its last answer counts from then on.
     async fn own_data_of(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
-        // A node says nothing of its data while its volume is closed, and one of an earlier release never does.
-        let knows =
-            |own: &&StatusWithTrials| own.own_data.is_some() || own.status.phase == NodePhase::Running;
-        if let Some(own) = survey.status_of(node).filter(|own| !own.status.is_locked()).filter(knows) {
+        if let Some(own) = survey.status_of(node).filter(|own| own_data::knows_its_data(own)) {
             let (fork, data) = (own_data::fork(&own.status), own_data::lost_with(&node.node_id, own));
             self.note_fork(node, &own.status).await?;
             self.note_loss(node, Kind::OwnData, data.clone()).await?;
-            self.note_answer(node, Some(survey.sequence)).await?;
+            self.note_answer(node, survey.sequence).await?;
             if own.status.phase != NodePhase::Running {
                 return self.reported_loss(node).await;
             }
@@ -92,7 +85,11 @@ impl Membership {
         if !survey.leaving.contains_key(&node.node_id) {
             return Ok(own_data::in_doubt(&node.node_id, &others).or(known));
         }
-        let (revisions, (_, workers)) = (self.settings_since_answer(node).await?, self.placement().await?);
+        let Some(sequence) = self.last_answer(node).await? else {
+            return Ok(known.or_else(|| own_data::in_doubt(&node.node_id, &others)));
+        };
+        let known = known.or_else(|| own_data::without_witness(&others));
+        let (revisions, (_, workers)) = (self.settings_since(sequence).await?, self.placement().await?);
         let was_placed =
             |service: &str| revisions.iter().any(|it| is_placed(it, &workers, &node.node_id, service));
         let is_locked = survey.status_of(node).is_some();
@@ -140,11 +137,11 @@ impl Membership {
             may_run: |node_id: &str, service: &str| may_run(&settings, &workers, node_id, service),
         };
         if !survey.leaving.contains_key(&node.node_id) {
-            return Ok(leave.last_votes().first().map(|service| last_vote::loss(service, false)));
+            return Ok(leave.last_votes().first().map(|service| leave.loss(service, false)));
         }
         let held = self.note_last_votes(node, leave.last_votes()).await?;
         let service = held.iter().find(|service| !leave.is_handed_over(service));
-        Ok(service.map(|service| last_vote::loss(service, true)))
+        Ok(service.map(|service| leave.loss(service, true)))
     }
 
     /// Returns the settings and the workers, which together say where a service may run.
@@ -184,19 +181,24 @@ impl Membership {
         Ok(Some(Survey { statuses: statuses.into_iter().map(Result::ok).collect(), ..survey }))
     }
 
-    /// Returns a survey without statuses, or `None` if nothing can hold the node back.
-    async fn empty_survey(self: &Arc<Self>, node: &Node) -> Result<Option<Survey>, SqlError> {
+    pub(super) async fn enrolled_and_leaving(
+        self: &Arc<Self>,
+    ) -> Result<(Vec<Node>, BTreeMap<String, Leaving>), SqlError> {
         let (mut nodes, leaving) =
             self.store(|this| Ok((this.registry.nodes()?, this.registry.leaving()?))).await?;
         nodes.retain(|other| other.role == Role::Agent && other.confirmed_at.is_some());
+        Ok((nodes, leaving))
+    }
+
+    /// Returns a survey without statuses, or `None` if nothing can hold the node back.
+    async fn empty_survey(self: &Arc<Self>, node: &Node) -> Result<Option<Survey>, SqlError> {
+        let (nodes, leaving) = self.enrolled_and_leaving().await?;
         let is_forced = leaving.get(&node.node_id).is_some_and(|it| it.how != Leave::Orderly);
         if is_forced || nodes.iter().all(|other| other.node_id != node.node_id) {
             return Ok(None);
         }
         // The others may be forced out while a leave waits, which gives up none of this node's data.
-        if nodes.len() < 2
-            && !(leaving.contains_key(&node.node_id) && self.last_answer(node).await?.is_some())
-        {
+        if nodes.len() < 2 && (!leaving.contains_key(&node.node_id) || self.began_as_last(node).await?) {
             return Ok(None);
         }
         let settings = self.store(|this| default_if_damaged(this.registry.statement(Document::KIND))).await?;

@@ -1,5 +1,5 @@
-//! Decides from the nodes' statuses whether a leave would take a Raft group's last vote while replicas stay. Only a
-//! leader can promote a replica, so the group would never have one again. Pure.
+//! Decides from the nodes' statuses whether a leave would take a Raft group's only replica, or its last vote. Only a
+//! leader can promote a replica, so a group without a voter would never have a leader again. Pure.
 
 use std::collections::BTreeSet;
 
@@ -48,13 +48,25 @@ pub(super) struct Leave<'a, F> {
 }
 
 impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
-    /// Returns the services whose remaining replicas could be left without a voter if this node leaves.
+    /// Returns the services that could be left without a voter if this node leaves.
     pub fn last_votes(&self) -> BTreeSet<&'a str> {
         let statuses = self.members.iter().filter_map(|member| member.status);
         let mut services =
             BTreeSet::from_iter(statuses.flat_map(|it| it.services.keys()).map(String::as_str));
-        services.retain(|it| !self.staying(it).is_empty() && (self.votes_alone(it) || self.is_in_doubt(it)));
+        services.retain(|it| match self.staying(it).is_empty() {
+            true => self.own_replica(it).is_some(),
+            false => self.votes_alone(it) || self.is_in_doubt(it),
+        });
         services
+    }
+
+    /// Returns this node, if it may run the service.
+    fn own(&self, service: &str) -> Option<&Member<'a>> {
+        self.assigned(service).find(|it| it.node_id == self.node_id)
+    }
+
+    fn own_replica(&self, service: &str) -> Option<&'a ServiceStatus> {
+        self.own(service)?.service(service).filter(|own| is_raft(service, own))
     }
 
     fn votes_alone(&self, service: &str) -> bool {
@@ -68,16 +80,36 @@ impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
     /// Returns whether this node runs the Raft service and no replica is healthy. Every reported list of voters may
     /// then be out of date.
     fn is_in_doubt(&self, service: &str) -> bool {
-        let own =
-            self.assigned(service).find(|it| it.node_id == self.node_id).and_then(|it| it.service(service));
-        own.is_some_and(|own| is_raft(service, own) && own.state != ServiceState::Stopped)
+        self.own_replica(service).is_some_and(|own| own.state != ServiceState::Stopped)
             && !self.assigned(service).filter_map(|it| it.service(service)).any(|it| it.healthy)
     }
 
     /// Returns whether a group that depended on this node no longer does. Missing reports prove nothing.
     pub fn is_handed_over(&self, service: &str) -> bool {
-        let staying = self.staying(service);
-        staying.is_empty() || staying.iter().any(|member| member.votes_and_is_healthy(service))
+        match &self.staying(service)[..] {
+            [] => !self.own(service).is_some_and(|own| own.may_have(service)),
+            staying => staying.iter().any(|member| member.votes_and_is_healthy(service)),
+        }
+    }
+
+    pub fn loss(&self, service: &str, has_begun: bool) -> Loss {
+        let (name, is_alone) = (printable(service), self.staying(service).is_empty());
+        let what = match is_alone {
+            true => format!("has the only replica of {name}"),
+            false => format!("may be the last voter of {name}: no node that stays is a healthy voter"),
+        };
+        // No replica joins through a node that is leaving, so waiting may not help once the leave has begun.
+        let next = match (is_alone, has_begun) {
+            (true, true) => "make a backup, then force it and lose what the backup lacks",
+            (true, false) => "run the service on a node that stays, or force it and lose the data",
+            (false, true) => {
+                "if none becomes one, make a backup, force the leave, and follow docs/runbooks/quorum-lost.md"
+            }
+            (false, false) => {
+                "wait until one is, or force it and lose quorum and what no other node has copied"
+            }
+        };
+        Loss { what, next: next.into() }
     }
 
     fn assigned(&self, service: &str) -> impl Iterator<Item = &Member<'a>> {
@@ -99,19 +131,6 @@ impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
         }
         reports.into_iter().flat_map(|report| &report.voters).map(String::as_str).collect()
     }
-}
-
-pub(super) fn loss(service: &str, has_begun: bool) -> Loss {
-    let next = match has_begun {
-        // The replicas no longer join through a node that is leaving, so waiting may not help.
-        true => {
-            "if none becomes one, make a backup, force the leave, and follow docs/runbooks/quorum-lost.md"
-        }
-        false => "wait until one is, or force it and lose quorum and what no other node has copied",
-    };
-    let what =
-        format!("may be the last voter of {}: no node that stays is a healthy voter", printable(service));
-    Loss { what, next: next.into() }
 }
 
 #[cfg(test)]

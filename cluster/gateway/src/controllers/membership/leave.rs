@@ -114,6 +114,9 @@ fn lack_of_guardians(node: &Node, cluster: &Cluster) -> Option<LeaveWait> {
 impl Membership {
     /// Records that the member leaves. From here on the controller finishes the leave, also after a restart.
     pub async fn begin_leave(self: &Arc<Self>, node: &Node, how: Leave) -> Result<(), SqlError> {
+        if how == Leave::Orderly {
+            self.note_if_last(node).await?;
+        }
         let node_id = node.node_id.clone();
         self.store(move |this| this.registry.begin_leaving(&node_id, how, now())).await?;
         Ok(())

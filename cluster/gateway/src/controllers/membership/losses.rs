@@ -40,33 +40,43 @@ fn answer_record(node: &Node) -> String {
     format!("answered-at:{}", node.public_key)
 }
 
+fn last_node_record(node: &Node) -> String {
+    format!("last-node:{}", node.public_key)
+}
+
 impl Membership {
+    /// Records whether the node is the last, unless its leave has begun. Whoever removes the last node gives its data up.
+    pub(super) async fn note_if_last(self: &Arc<Self>, node: &Node) -> Result<(), SqlError> {
+        let (nodes, leaving) = self.enrolled_and_leaving().await?;
+        let is_last = matches!(&nodes[..], [only] if only.node_id == node.node_id);
+        if leaving.contains_key(&node.node_id) || is_last == self.began_as_last(node).await? {
+            return Ok(());
+        }
+        let record = last_node_record(node);
+        self.store(move |this| this.registry.set_record(&record, &is_last)).await
+    }
+
+    pub(super) async fn began_as_last(self: &Arc<Self>, node: &Node) -> Result<bool, SqlError> {
+        let record = last_node_record(node);
+        self.store(move |this| Ok(default_if_damaged(this.registry.record(&record))? == Some(true))).await
+    }
+
     /// Returns the sequence number that the settings had when the node last reported its data to a leave.
     pub(super) async fn last_answer(self: &Arc<Self>, node: &Node) -> Result<Option<u64>, SqlError> {
         let record = answer_record(node);
         self.store(move |this| default_if_damaged(this.registry.record(&record))).await
     }
 
-    pub(super) async fn note_answer(
-        self: &Arc<Self>,
-        node: &Node,
-        sequence: Option<u64>,
-    ) -> Result<(), SqlError> {
-        let (record, known) = (answer_record(node), self.last_answer(node).await?);
-        self.store(move |this| match sequence {
-            _ if known == sequence => Ok(()),
-            Some(sequence) => this.registry.set_record(&record, &sequence),
-            None => this.registry.remove_record(&record),
-        })
-        .await
+    pub(super) async fn note_answer(self: &Arc<Self>, node: &Node, sequence: u64) -> Result<(), SqlError> {
+        if self.last_answer(node).await? == Some(sequence) {
+            return Ok(());
+        }
+        let record = answer_record(node);
+        self.store(move |this| this.registry.set_record(&record, &sequence)).await
     }
 
-    /// Returns the current settings, and the earlier ones that have been in force since [`Self::last_answer`].
-    pub(super) async fn settings_since_answer(
-        self: &Arc<Self>,
-        node: &Node,
-    ) -> Result<Vec<Settings>, SqlError> {
-        let since = self.last_answer(node).await?.unwrap_or(u64::MAX);
+    /// Returns the current settings, and the earlier ones that have been in force since this sequence number.
+    pub(super) async fn settings_since(self: &Arc<Self>, since: u64) -> Result<Vec<Settings>, SqlError> {
         self.store(move |this| {
             let revisions = default_if_damaged(this.registry.revisions())?;
             let earlier = revisions.iter().filter(|it| it.statement.sequence >= since);

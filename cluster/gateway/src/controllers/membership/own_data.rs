@@ -8,6 +8,7 @@ use orama_protocol::agent::Status;
 use orama_protocol::alarms::AlarmPrefix;
 use orama_protocol::backup::FILES_FORMAT;
 use orama_protocol::service_data::OwnData;
+use orama_protocol::states::NodePhase;
 use orama_protocol::trials::StatusWithTrials;
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,19 @@ impl std::fmt::Display for Loss {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}; {}", self.what, self.next)
     }
+}
+
+/// A node says nothing of its data while its volume is closed, and one of an earlier release lists only its services.
+pub(super) fn knows_its_data(own: &StatusWithTrials) -> bool {
+    !own.status.is_locked() && (own.own_data.is_some() || own.status.phase == NodePhase::Running)
+}
+
+/// Returns a loss if none of the `others` can name the services whose data a locked or unreachable node may have.
+pub(super) fn without_witness(others: &[&StatusWithTrials]) -> Option<Loss> {
+    (!others.iter().any(|other| knows_its_data(other))).then(|| Loss {
+        what: "may have data, and is locked or unreachable, as is every other node".into(),
+        next: "bring it back, or force it and lose what no backup has".into(),
+    })
 }
 
 /// What may be lost with a node that is locked or unreachable, according to the `others`.

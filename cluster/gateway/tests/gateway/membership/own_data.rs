@@ -4,6 +4,7 @@ use orama_config::settings::Document;
 use orama_config::settings::declarations::Declaration;
 use orama_config::settings::homes::Home;
 use orama_config::statement::draft;
+use orama_gateway::registry::Leave;
 use orama_protocol::roles::Roles;
 use serde_json::{Value, json};
 
@@ -20,6 +21,22 @@ async fn assert_refused(gateway: &Gateway, last: u8, why: &str) {
     let (status, body) = leave(gateway, last, false).await;
     assert_eq!((status, &body["code"]), (409, &json!("last_copy")), "{why}: {body}");
     assert!(body.to_string().contains(why), "{why}: {body}");
+}
+
+async fn assert_held(gateway: &Gateway, last: u8, why: &str) {
+    let (status, body) = leave(gateway, last, false).await;
+    assert!(status == 202 && body.to_string().contains(why), "{why}: {status}: {body}");
+}
+
+/// Records a leave without the checks of its route.
+fn begin_leave(gateway: &Gateway, last: u8) {
+    gateway.registry().begin_leaving(&id(gateway, last), Leave::Orderly, 1).unwrap();
+}
+
+/// Records that the node reported no data while the settings had this sequence number.
+fn note_answer(gateway: &Gateway, last: u8, sequence: u64) {
+    let record = format!("answered-at:{}", home_on(gateway, last, 0).key);
+    gateway.registry().set_record(&record, &sequence).unwrap();
 }
 
 #[actix_web::test]
@@ -63,7 +80,7 @@ async fn a_locked_or_dead_node_that_served_a_database_leaves_only_by_force() {
 async fn a_leave_that_has_begun_waits_while_the_node_has_data() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
     let node_id = id(&gateway, 5);
-    gateway.registry().begin_leaving(&node_id, orama_gateway::registry::Leave::Orderly, 1).unwrap();
+    begin_leave(&gateway, 5);
     members[0].reports(json!({ "own_data": { "db": { "has_copy": true } } }));
     gateway.run().await;
     let path = format!("/v1/node/leave?node_id={node_id}");
@@ -100,8 +117,7 @@ async fn the_last_node_leaves_with_its_data_unless_its_leave_began_beside_others
         gateway.run().await;
         assert_refused(&gateway, 5, "has data of db").await;
         if has_begun {
-            let how = orama_gateway::registry::Leave::Orderly;
-            gateway.registry().begin_leaving(&id(&gateway, 5), how, 1).unwrap();
+            begin_leave(&gateway, 5);
         }
         assert_eq!(leave(&gateway, 6, true).await.0, 200);
         let (status, body) = leave(&gateway, 5, false).await;
@@ -140,10 +156,7 @@ async fn a_leaving_node_that_goes_down_stays_if_a_service_may_have_started_since
             json!({ "runs_only_at_home": runs_only_at_home, "home": is_home.then(|| id(&gateway, 5)) });
         members[1].reports(json!({ "own_data": { "db": db, "each": each } }));
         (3..).zip(later).for_each(|(sequence, text)| store_settings(&gateway, sequence, text));
-        gateway
-            .registry()
-            .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
-            .unwrap();
+        begin_leave(&gateway, 5);
         let (status, body) = leave(&gateway, 5, false).await;
         let found = (status, body.to_string().contains("may have data of each"));
         assert_eq!(found, if is_held { (202, true) } else { (200, false) }, "{later:?}: {body}");
@@ -181,10 +194,7 @@ async fn a_node_stays_while_settings_send_it_data_that_its_status_does_not_show(
         moving.moving_to = Some(id(&gateway, 5));
         store_home(&gateway, 1, &moving);
         if has_begun {
-            gateway
-                .registry()
-                .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
-                .unwrap();
+            begin_leave(&gateway, 5);
         }
         members[0].reports(json!({ "own_data": { "db": { "home": id(&gateway, 6) } } }));
         gateway.run().await;
@@ -211,10 +221,8 @@ async fn a_leaving_node_that_goes_down_while_it_becomes_a_home_is_not_removed() 
     for is_down_first in [false, true] {
         let (mut gateway, members) = cluster(&[5, 6]).await;
         store_home(&gateway, 2, &home_on(&gateway, 5, 2));
-        gateway
-            .registry()
-            .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
-            .unwrap();
+        begin_leave(&gateway, 5);
+        note_answer(&gateway, 5, 1);
         let db = json!({ "runs_only_at_home": true, "home": id(&gateway, 6) });
         let reported = json!({ "own_data": { "db": db } });
         members.iter().for_each(|member| member.reports(reported.clone()));
@@ -295,18 +303,82 @@ async fn the_last_voter_is_refused_its_leave_while_a_replica_stays() {
 }
 
 #[actix_web::test]
-async fn the_last_voter_may_leave_nodes_that_lack_the_service() {
+async fn the_only_replica_stays_while_other_nodes_do() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
     gateway.run().await;
-    members[0].reports(with_voters(&gateway, true, &[5]));
+    for (healthy, voters) in [(true, &[5][..]), (false, &[])] {
+        members[0].reports(with_voters(&gateway, healthy, voters));
+        assert_refused(&gateway, 5, "has the only replica of rqlite").await;
+    }
+    assert_eq!(leave(&gateway, 6, false).await.0, 200);
     assert_eq!(leave(&gateway, 5, false).await.0, 200);
+    assert!(gateway.registry().records::<Value>("last-node:").unwrap().is_empty());
+}
+
+#[actix_web::test]
+async fn a_waiting_last_voter_stays_when_the_other_replica_is_forced_out() {
+    for nodes in [&[5, 6][..], &[5, 6, 7]] {
+        let (mut gateway, members) = cluster(nodes).await;
+        begin_leave(&gateway, 5);
+        members[..2].iter().for_each(|member| member.reports(with_voters(&gateway, true, &[5])));
+        gateway.run().await;
+        assert_held(&gateway, 5, "may be the last voter of rqlite").await;
+        assert_eq!(leave(&gateway, 6, true).await.0, 200);
+        assert_held(&gateway, 5, "has the only replica of rqlite").await;
+        // The status of a node that is booting lists no services.
+        members[0].reports(json!({ "phase": "starting-services", "own_data": {} }));
+        assert_held(&gateway, 5, "has the only replica of rqlite").await;
+        assert!(members[0].commands().is_empty());
+        assert_eq!(leave(&gateway, 5, true).await.0, 200);
+    }
+}
+
+#[actix_web::test]
+async fn a_leave_that_an_earlier_release_began_stays_checked_when_its_node_is_the_last() {
+    let (mut gateway, members) = cluster(&[5]).await;
+    begin_leave(&gateway, 5);
+    members[0].reports(json!({ "own_data": { "db": { "has_copy": true } } }));
+    gateway.run().await;
+    assert_held(&gateway, 5, "has data of db").await;
+    assert!(members[0].commands().is_empty());
+}
+
+#[actix_web::test]
+async fn an_unreachable_home_that_has_never_answered_its_leave_stays() {
+    let (mut gateway, members) = cluster(&[5, 6]).await;
+    begin_leave(&gateway, 5);
+    store_settings(&gateway, 1, "services.db.run = false");
+    members[0].stop().await;
+    members[1]
+        .reports(json!({ "own_data": { "db": { "runs_only_at_home": true, "home": id(&gateway, 5) } } }));
+    gateway.run().await;
+    assert_held(&gateway, 5, "has the data of db").await;
+}
+
+#[actix_web::test]
+async fn an_unreachable_leaving_node_stays_while_no_other_can_name_the_services() {
+    for is_forced_out in [false, true] {
+        let (mut gateway, members) = cluster(&[5, 6]).await;
+        begin_leave(&gateway, 5);
+        note_answer(&gateway, 5, 0);
+        members[0].stop().await;
+        members[1].reports(json!({ "own_data": { "each": {} } }));
+        gateway.run().await;
+        assert_held(&gateway, 5, "may have data of each").await;
+        if is_forced_out {
+            assert_eq!(leave(&gateway, 6, true).await.0, 200);
+        } else {
+            members[1].stop().await;
+        }
+        assert_held(&gateway, 5, "may have data, and is locked or unreachable, as is every other node").await;
+    }
 }
 
 #[actix_web::test]
 async fn a_leave_that_has_begun_waits_until_another_node_votes() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
     let node_id = id(&gateway, 5);
-    gateway.registry().begin_leaving(&node_id, orama_gateway::registry::Leave::Orderly, 1).unwrap();
+    begin_leave(&gateway, 5);
     members.iter().for_each(|member| member.reports(with_voters(&gateway, true, &[5])));
     gateway.run().await;
     let path = format!("/v1/node/leave?node_id={node_id}");
@@ -329,8 +401,7 @@ async fn a_leave_that_has_begun_waits_until_another_node_votes() {
 #[actix_web::test]
 async fn a_leave_that_waits_for_data_does_not_end_when_the_node_reboots() {
     let (mut gateway, members) = cluster(&[5, 6]).await;
-    let node_id = id(&gateway, 5);
-    gateway.registry().begin_leaving(&node_id, orama_gateway::registry::Leave::Orderly, 1).unwrap();
+    begin_leave(&gateway, 5);
     members[0].reports(json!({ "own_data": { "db": { "has_copy": true } } }));
     gateway.run().await;
     assert_ne!(leave(&gateway, 5, false).await.0, 200);
@@ -346,10 +417,7 @@ async fn what_a_node_alone_had_holds_its_leave_after_it_is_locked_and_the_gatewa
         (json!({ "named_alarms": [{ "name": "fork-rqlite", "text": "forked" }] }), "has writes to rqlite"),
     ] {
         let (mut gateway, members) = cluster(&[5, 6]).await;
-        gateway
-            .registry()
-            .begin_leaving(&id(&gateway, 5), orama_gateway::registry::Leave::Orderly, 1)
-            .unwrap();
+        begin_leave(&gateway, 5);
         members[0].reports(reported);
         gateway.run().await;
         assert_ne!(leave(&gateway, 5, false).await.0, 200);
