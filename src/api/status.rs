@@ -119,5 +119,7 @@ fn to_wire(node: &NodeContext, state: NodeStatus, update: Option<UpdateStatus>) 
     reply.minimum_age_hours = known.node.awaited_age_hours();
     reply.sites = known.placement.shared_sites();
     reply.own_data = orama_actors::serving::own_data(known);
+    let has_replica = |name: &&String| known.profiles.policy(name).is_some_and(|it| it.has_replicated_data());
+    reply.replicas = reply.status.services.keys().filter(has_replica).cloned().collect();
     reply
 }

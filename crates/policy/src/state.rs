@@ -72,11 +72,31 @@ impl Policy {
     pub fn has_unshared_data(&self) -> bool {
         matches!(self.state(), State::OneCopy | State::PerNode)
     }
+
+    /// Whether each instance has a replica of data that matters.
+    pub fn has_replicated_data(&self) -> bool {
+        self.state() == State::Replicated && !self.filesystem.writable.is_empty() && !self.1.is_disposable
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const HEAD: &str = "version = 1\nname = 'a'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'\n";
+
+    #[test]
+    fn a_replica_counts_only_if_it_has_a_folder_that_is_not_disposable() {
+        for (lines, expected) in [
+            ("state = 'replicated'\nfilesystem.writable = ['/d']", true),
+            ("state = 'replicated'\nfilesystem = { writable = ['/d'], disposable = true }", false),
+            ("state = 'replicated'", false),
+            ("state = 'per-node'\nfilesystem.writable = ['/d']", false),
+        ] {
+            let policy = Policy::parse("a.toml", &format!("{HEAD}{lines}"), &crate::Sets::builtin()).unwrap();
+            assert_eq!(policy.has_replicated_data(), expected, "{lines}");
+        }
+    }
 
     #[test]
     fn a_state_is_inferred_or_agrees_with_the_rest_of_the_profile() {
@@ -97,9 +117,8 @@ mod tests {
             (&[FOLDER, "backup = { format = 'rqlite', port = 1 }", "state = 'one-copy'"], Err("over HTTP")),
             (&["state = 'single'"], Err("one-copy")),
         ] {
-            let head = "version = 1\nname = 'a'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'\n";
             let parsed =
-                Policy::parse("a.toml", &(head.to_owned() + &lines.join("\n")), &crate::Sets::builtin());
+                Policy::parse("a.toml", &(HEAD.to_owned() + &lines.join("\n")), &crate::Sets::builtin());
             match (parsed, expected) {
                 (Ok(policy), Ok(state)) => assert_eq!(policy.state(), state, "{lines:?}"),
                 (Err(error), Err(part)) => assert!(error.to_string().contains(part), "{error}"),

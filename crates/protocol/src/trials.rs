@@ -76,6 +76,9 @@ pub struct StatusWithTrials {
     /// The services that do not replicate their data, by name. Older agents and locked nodes omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub own_data: Option<BTreeMap<String, OwnData>>,
+    /// Its services that have a replica of their data here. Older agents report none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replicas: Vec<String>,
     /// Its added, deployed and public services that other nodes can serve instead, each with the ids of those nodes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub sites: BTreeMap<String, Vec<String>>,
@@ -89,6 +92,7 @@ impl StatusWithTrials {
             source_date: None,
             minimum_age_hours: None,
             own_data: None,
+            replicas: Vec::new(),
             sites: BTreeMap::new(),
         }
     }

@@ -59,6 +59,8 @@ fn a_node_that_gains_data_during_its_leave_stays_until_the_data_has_moved() {
         let alarms = &status.status.named_alarms;
         if alarms.iter().any(|alarm| is_it(&alarm.text)) { Ok(status) } else { Err(format!("{alarms:?}")) }
     });
+    let is_replica = |service: &str| status.replicas.iter().any(|it| it == service);
+    assert!(is_replica("registry") && !is_replica("nginx"), "{:?}", status.replicas);
     let data = &status.own_data.expect("the volume is open")["nginx"];
     assert_eq!((data.home.as_deref(), data.is_home_gone), (Some(LEAVING), false));
     run(&owned, &Vec::from_iter(step.split(' ')));

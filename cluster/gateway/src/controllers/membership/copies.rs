@@ -118,7 +118,7 @@ impl Membership {
         Ok(Some(loss))
     }
 
-    /// Returns the Raft group that would have no voter left. Its replicas may not have copied all of its data yet.
+    /// Returns the service that would have no replica or no voter left. A replica may not have all of its data yet.
     async fn last_vote_of(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
         // In the oldest clusters each node keeps its own data.
         if self.store(|this| this.registry.begins()).await?.is_none() {
@@ -128,6 +128,7 @@ impl Membership {
         let members = survey.nodes.iter().zip(&survey.statuses).map(|(other, status)| last_vote::Member {
             node_id: &other.node_id,
             status: status.as_ref().map(|it| &it.status),
+            replicas: status.as_ref().map_or(&[], |it| &it.replicas),
             is_leaving: survey.leaving.contains_key(&other.node_id),
             is_worker: workers.contains(&other.node_id),
         });

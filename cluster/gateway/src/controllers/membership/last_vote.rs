@@ -1,5 +1,5 @@
-//! Decides from the nodes' statuses whether a leave would take a Raft group's only replica, or its last vote. Only a
-//! leader can promote a replica, so a group without a voter would never have a leader again. Pure.
+//! Decides from the nodes' statuses whether a leave would take a service's only replica, or a Raft group's last vote.
+//! Only a leader can promote a replica, so a group without a voter would never have a leader again. Pure.
 
 use std::collections::BTreeSet;
 
@@ -14,6 +14,8 @@ pub(super) struct Member<'a> {
     pub node_id: &'a str,
     /// The status, if the node has answered.
     pub status: Option<&'a Status>,
+    /// The services of which it reports a replica. A replica that is starting reports no voters yet.
+    pub replicas: &'a [String],
     pub is_leaving: bool,
     pub is_worker: bool,
 }
@@ -48,13 +50,13 @@ pub(super) struct Leave<'a, F> {
 }
 
 impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
-    /// Returns the services that could be left without a voter if this node leaves.
+    /// Returns the services that could be left without a replica or a voter if this node leaves.
     pub fn last_votes(&self) -> BTreeSet<&'a str> {
         let statuses = self.members.iter().filter_map(|member| member.status);
         let mut services =
             BTreeSet::from_iter(statuses.flat_map(|it| it.services.keys()).map(String::as_str));
         services.retain(|it| match self.staying(it).is_empty() {
-            true => self.own_replica(it).is_some(),
+            true => self.has_replica(it),
             false => self.votes_alone(it) || self.is_in_doubt(it),
         });
         services
@@ -65,7 +67,12 @@ impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
         self.assigned(service).find(|it| it.node_id == self.node_id)
     }
 
-    fn own_replica(&self, service: &str) -> Option<&'a ServiceStatus> {
+    fn has_replica(&self, service: &str) -> bool {
+        self.own_raft(service).is_some()
+            || self.own(service).is_some_and(|own| own.replicas.iter().any(|it| it == service))
+    }
+
+    fn own_raft(&self, service: &str) -> Option<&'a ServiceStatus> {
         self.own(service)?.service(service).filter(|own| is_raft(service, own))
     }
 
@@ -80,7 +87,7 @@ impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
     /// Returns whether this node runs the Raft service and no replica is healthy. Every reported list of voters may
     /// then be out of date.
     fn is_in_doubt(&self, service: &str) -> bool {
-        self.own_replica(service).is_some_and(|own| own.state != ServiceState::Stopped)
+        self.own_raft(service).is_some_and(|own| own.state != ServiceState::Stopped)
             && !self.assigned(service).filter_map(|it| it.service(service)).any(|it| it.healthy)
     }
 
@@ -101,7 +108,9 @@ impl<'a, F: Fn(&str, &str) -> bool> Leave<'a, F> {
         // No replica joins through a node that is leaving, so waiting may not help once the leave has begun.
         let next = match (is_alone, has_begun) {
             (true, true) => "make a backup, then force it and lose what the backup lacks",
-            (true, false) => "run the service on a node that stays, or force it and lose the data",
+            (true, false) => {
+                "give a node that stays a replica (a worker may need `orama node promote NODE`), or force it and lose the data"
+            }
             (false, true) => {
                 "if none becomes one, make a backup, force the leave, and follow docs/runbooks/quorum-lost.md"
             }
@@ -154,6 +163,7 @@ mod tests {
             let member = |(index, node_id): (usize, &'static str)| Member {
                 node_id,
                 status: Some(&statuses[index]),
+                replicas: &[],
                 is_leaving: false,
                 is_worker: workers[index],
             };

@@ -15,6 +15,9 @@ use serde::{Deserialize, Serialize};
 use crate::clients::status;
 use crate::registry::Node;
 
+const BRING_BACK: &str = "bring it back, or force it and lose what no backup has";
+const IF_ERASED: &str = "if its console shows a registration code, it is erased, so force it; otherwise ";
+
 /// It prints as the rest of a sentence that begins with the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Loss {
@@ -37,7 +40,7 @@ pub(super) fn knows_its_data(own: &StatusWithTrials) -> bool {
 pub(super) fn without_witness(others: &[&StatusWithTrials]) -> Option<Loss> {
     (!others.iter().any(|other| knows_its_data(other))).then(|| Loss {
         what: "may have data, and is locked or unreachable, as is every other node".into(),
-        next: "bring it back, or force it and lose what no backup has".into(),
+        next: format!("{IF_ERASED}{BRING_BACK}"),
     })
 }
 
@@ -49,10 +52,7 @@ pub(super) fn in_doubt(node_id: &str, others: &[&StatusWithTrials]) -> Option<Lo
         Some(name) => format!("has the data of {}", printable(name)),
         None => format!("may have data of {}", printable(any()?)),
     };
-    Some(Loss {
-        what: format!("{what}, and is locked or unreachable"),
-        next: "bring it back, or force it and lose what no backup has".into(),
-    })
+    Some(Loss { what: format!("{what}, and is locked or unreachable"), next: BRING_BACK.into() })
 }
 
 /// The writes that only the node with this status has.
@@ -108,14 +108,10 @@ pub(super) fn gained_since_answer(
     };
     let mut all = others.iter().flat_map(|other| other.own_data.iter().flatten());
     let (name, _) = all.find(|(name, data)| !is_elsewhere(data) && was_placed(name))?;
-    let erased = if is_locked {
-        ""
-    } else {
-        "if its console shows a registration code, it is erased, so force it; otherwise "
-    };
+    let erased = if is_locked { "" } else { IF_ERASED };
     Some(Loss {
         what: format!("may have data of {}, and is locked or unreachable", printable(name)),
-        next: format!("{erased}bring it back, or force it and lose what no backup has"),
+        next: format!("{erased}{BRING_BACK}"),
     })
 }
 

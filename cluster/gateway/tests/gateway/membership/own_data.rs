@@ -310,6 +310,10 @@ async fn the_only_replica_stays_while_other_nodes_do() {
         members[0].reports(with_voters(&gateway, healthy, voters));
         assert_refused(&gateway, 5, "has the only replica of rqlite").await;
     }
+    // An added service reports no voters while it starts.
+    let etcd = with_voters(&gateway, false, &[])["services"]["rqlite"].clone();
+    members[0].reports(json!({ "services": { "etcd": etcd }, "replicas": ["etcd"] }));
+    assert_refused(&gateway, 5, "has the only replica of etcd").await;
     assert_eq!(leave(&gateway, 6, false).await.0, 200);
     assert_eq!(leave(&gateway, 5, false).await.0, 200);
     assert!(gateway.registry().records::<Value>("last-node:").unwrap().is_empty());
