@@ -12,7 +12,7 @@ use orama_actors::shared::ports::Console;
 use orama_agent::console::Terminal;
 use orama_agent::pid1::{self, panic};
 use orama_agent::ports::Screen;
-use orama_agent::{agent_log, image, wiring};
+use orama_agent::{agent_log, image, slots, wiring};
 use orama_slots::disk::BootDisk;
 use orama_slots::record::Record;
 
@@ -54,6 +54,7 @@ fn run(screen: &Arc<Screen>, not_taken: Vec<String>) -> Result<Infallible, Failu
     let image = image::read()?;
     let disk = BootDisk::find()?;
     keep_record(screen, disk.rootfs(image.slot));
+    slots::count_boot(&disk, &orama_slots::cmdline::read()?);
     let slot = image.slot;
     screen.line(&format!("agent {} is PID 1, slot {slot}, root verified", env!("CARGO_PKG_VERSION")));
     for missed in not_taken.into_iter().chain(pid1::hardening::apply(Path::new("/proc/sys"))) {

@@ -23,6 +23,12 @@ use orama_slots::{Device, Slot, bios, boot_count, damage, record, secure_boot, v
 const LAST_LINES: usize = 20;
 const PROFILES: &str = "/etc/orama/policies";
 
+/// Makes sure that this boot counts as a try if its release is on trial. Call it before anything that a bad release
+/// could make fail.
+pub fn count_boot(disk: &BootDisk, root: &VerityRoot) {
+    crate::trial::booted(&disk.esp, &root.root_hash);
+}
+
 pub struct DiskSlots {
     disk: BootDisk,
     slot: Slot,
@@ -54,7 +60,7 @@ impl Slots for DiskSlots {
         if self.passed.load(Ordering::Relaxed) {
             return false;
         }
-        let Ok(Some(trial)) = boot_count::pending() else { return false };
+        let Some(trial) = crate::trial::booted(&self.disk.esp, &self.root.root_hash) else { return false };
         let counted = boot_count::is_counted(&self.disk.esp, &trial).unwrap_or(true);
         self.passed.store(!counted, Ordering::Relaxed);
         counted

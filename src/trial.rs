@@ -1,7 +1,8 @@
 //! Implements the hardware port of a release's trial: the boot entry's counter, the link check and the
 //! reboot.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use orama_actors::boot::machine::Exit;
 use orama_actors::boot::{BootActor, ShutDown};
@@ -12,6 +13,16 @@ use orama_slots::boot_count::{self, Counter, Trial};
 
 /// The kernel's neighbour table.
 const ARP: &str = "/proc/net/arp";
+
+/// Returns the trial that this boot began with. The answer is kept, since resuming a trial removes the sign of it.
+pub(crate) fn booted(esp: &Path, root_hash: &str) -> Option<Trial> {
+    static TRIAL: OnceLock<Option<Trial>> = OnceLock::new();
+    let find = || match boot_count::pending().map_err(|error| describe(&error))? {
+        Some(trial) => Ok(Some(trial)),
+        None => boot_count::resume(esp, root_hash).map_err(|error| describe(&error)),
+    };
+    TRIAL.get_or_init(|| find().inspect_err(|why| tracing::warn!("boot counting: {why}")).ok()?).clone()
+}
 
 pub struct CountedEntry {
     esp: PathBuf,
@@ -24,10 +35,8 @@ pub struct CountedEntry {
 
 impl CountedEntry {
     /// Returns the running release's boot entry, or `None` unless it is on trial.
-    pub fn pending(esp: PathBuf, is_static: bool, boot: Link<BootActor>) -> Option<Self> {
-        let pending =
-            boot_count::pending().inspect_err(|error| tracing::warn!("boot counting: {}", describe(error)));
-        let trial = pending.ok()??;
+    pub fn pending(esp: PathBuf, root_hash: &str, is_static: bool, boot: Link<BootActor>) -> Option<Self> {
+        let trial = booted(&esp, root_hash)?;
         tracing::info!("image {} is on trial, {} boots left", trial.name, trial.tries_left);
         Some(Self { esp, trial, is_static, boot })
     }

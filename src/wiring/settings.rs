@@ -44,8 +44,9 @@ impl ActorParts {
         timings: Timings,
     ) -> Option<ReleaseTrial> {
         let (registry, is_static) = (&self.registry, matches!(config.network.mode, Mode::Static(_)));
-        let entry = Arc::new(CountedEntry::pending(system.esp.clone()?, is_static, registry.boot.clone())?);
+        let entry =
+            CountedEntry::pending(system.esp.clone()?, &system.root_hash, is_static, registry.boot.clone())?;
         let (update, wg) = (registry.update.clone(), registry.wg.clone());
-        Some(ReleaseTrial::new(entry, update, wg, config.update.trial(), timings.trial_check))
+        Some(ReleaseTrial::new(Arc::new(entry), update, wg, config.update.trial(), timings.trial_check))
     }
 }

@@ -10,7 +10,7 @@ use crate::cmdline::VerityRoot;
 use crate::device::Device;
 use crate::efivar::{EFIVARS, EfiVarError, loader_string};
 use crate::esp::{Esp, EspError};
-use crate::uki;
+use crate::{entries, uki};
 
 /// systemd-boot's counters have at most this many digits in our names; more is not ours.
 const COUNTER_DIGITS_LIMIT: usize = 4;
@@ -75,6 +75,28 @@ pub fn pending_in(efivars: &Path) -> Result<Option<Trial>, PendingError> {
         Some(trial) => Ok(Some(trial)),
         None => Err(PendingError::ForeignEntry { path }),
     }
+}
+
+/// Returns the trial of a boot that systemd-boot could not count, and leaves its entry with one name. A rename that was
+/// cut leaves two, and at every later boot the loader finds the second one taken. Call it if [`pending`] finds no trial.
+pub fn resume(esp: &Path, root_hash: &str) -> Result<Option<Trial>, CountError> {
+    Ok(resume_on(&open(esp)?, root_hash)?)
+}
+
+pub(crate) fn resume_on(device: &impl Device, root_hash: &str) -> Result<Option<Trial>, EspError> {
+    let mut esp = Esp::open(device)?;
+    // Most boots end here, without reading an entry.
+    if esp.files()?.iter().filter_map(|file| parse_name(&file.name)).count() < 2 {
+        return Ok(None);
+    }
+    let mut ours = entries::list(&esp)?;
+    ours.retain(|entry| entry.root.root_hash == root_hash);
+    let counted: Option<Vec<Trial>> = ours.iter().map(|entry| parse_name(&entry.file.name)).collect();
+    let is_retired = ours.iter().any(|entry| entry.file.name.ends_with(&format!("{RETIRED}.efi")));
+    let counted = counted.filter(|names| names.len() > 1 && !is_retired).unwrap_or_default();
+    let Some(trial) = counted.into_iter().min_by_key(|trial| trial.tries_left) else { return Ok(None) };
+    set_in(&mut esp, &trial, Counter::Tries(trial.tries_left))?;
+    Ok(Some(trial))
 }
 
 /// Changes the counter in the name of the trial's entry. Repeating it is harmless.

@@ -1,7 +1,7 @@
 //! Rollbacks on recorded disks, with a power cut at every write.
 
 use super::*;
-use crate::boot_count::{CountError, Counter, parse_name, set_on};
+use crate::boot_count::{CountError, Counter, parse_name, resume_on, set_on};
 use crate::device::tests::Disk;
 use crate::device::tests::cut_everywhere;
 use crate::standby::tests::{Disks, Release, SLOT_BYTES, disks};
@@ -93,6 +93,40 @@ fn a_trial_does_not_undo_a_rollback() {
     }
     assert_eq!(boots(&rollback.esp), "1.1");
     assert!(matches!(rollback.disarm(), Err(RollbackError::Unconfirmed)));
+}
+
+#[test]
+fn a_trial_resumes_after_the_boot_loaders_rename_was_cut() {
+    let [old, new] = releases();
+    let before = disks(&[("old.efi", &old.uki), ("new+2-1.efi", &new.uki)], old.slot());
+    let (renamed, next) = (rollback(&before, &new).esp, parse_name("new+1-2.efi").unwrap());
+    set_on(&renamed, &next, Counter::Tries(1)).unwrap();
+    let mut resumed = 0;
+    cut_everywhere(&before, &before[0].take_steps(), |state| {
+        let running = rollback(state, &new);
+        let has_both = names(&running.esp).len() == 3;
+        assert_eq!(resume_on(&running.esp, &old.root.root_hash).unwrap(), None);
+        assert_eq!(resume_on(&running.esp, &new.root.root_hash).unwrap(), has_both.then(|| next.clone()));
+        if has_both {
+            resumed += 1;
+            assert_eq!(names(&running.esp), ["new+1-2.efi", "old.efi"]);
+        }
+        set_on(&running.esp, &next, Counter::Good).unwrap();
+        running.disarm().unwrap();
+        assert_eq!((names(&running.esp), boots(&running.esp)), (vec!["new.efi".into()], "1.2".into()));
+    });
+    assert!(resumed > 0);
+}
+
+#[test]
+fn a_release_that_is_good_or_rolled_back_resumes_no_trial() {
+    let [old, new] = releases();
+    for third in ["new.efi", "new+0-0.efi"] {
+        let entries = ["new+2-1.efi", "new+1-2.efi", third].map(|name| (name, &*new.uki));
+        let disks = disks(&entries, old.slot());
+        assert_eq!(resume_on(&disks[0], &new.root.root_hash).unwrap(), None, "{third}");
+        assert!(disks[0].take_steps().is_empty());
+    }
 }
 
 #[test]
