@@ -27,7 +27,8 @@ fn a_hundred_thousand_statements_over_twenty_seeds_show_no_difference() {
 
 #[actix_rt::test]
 async fn python_clients_get_the_results_of_plain_sqlite() {
-    let programs = environment::with_requirements("sql-clients", &format!("{CLIENTS}/requirements.txt"));
+    let programs =
+        environment::with_requirements("python3", "sql-clients", &format!("{CLIENTS}/requirements.txt"));
     let nodes = Nodes::start(202).await;
     let mut python = Command::new(programs.join("python"));
     python.args(["-B", "-m", "unittest", "test_clients"]).current_dir(CLIENTS);

@@ -12,8 +12,8 @@ const HERE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/host_image");
 
 pub fn assert_valid_and_complete(image: &Path) {
     let path = image.join("sbom.cdx.json");
-    let python =
-        environment::with_requirements("cyclonedx", &format!("{HERE}/requirements.txt")).join("python");
+    let python = environment::with_requirements("python3", "cyclonedx", &format!("{HERE}/requirements.txt"))
+        .join("python");
     let output =
         Command::new(python).arg("-B").arg(format!("{HERE}/validate.py")).arg(&path).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

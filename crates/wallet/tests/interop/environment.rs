@@ -16,14 +16,15 @@ const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 
 /// The folder of programs of the environment, which exists and is complete.
 pub fn programs() -> PathBuf {
-    with_requirements("wallet-interop", REQUIREMENTS)
+    // Debian's Python is used, because eciespy needs coincurve, which has no wheel for 3.14 or later.
+    with_requirements("/usr/bin/python3", "wallet-interop", REQUIREMENTS)
 }
 
-/// The same for another file of pinned packages.
-pub fn with_requirements(name: &str, file: &str) -> PathBuf {
+/// The same for another interpreter and file of pinned packages.
+pub fn with_requirements(python: &str, name: &str, file: &str) -> PathBuf {
     // Also tells apart the interpreters that an environment links to.
     let probe = "import ensurepip, sys; print(sys.version, sys.executable)";
-    let version = run(Command::new("python3").args(["-c", probe]), "install the Debian package python3-venv");
+    let version = run(Command::new(python).args(["-c", probe]), "install the Debian package python3-venv");
     let requirements = fs::read_to_string(file).unwrap_or_else(|error| panic!("{file}: {error}"));
     let pin = Sha256::new().chain_update(&version).chain_update(&requirements).finalize();
     let pin: String = base16ct::lower::encode_string(&pin[..8]);
@@ -37,7 +38,7 @@ pub fn with_requirements(name: &str, file: &str) -> PathBuf {
             fs::remove_dir_all(&folder).expect("half an environment can be removed");
         }
         println!("making {}", folder.display());
-        let mut make = Command::new("python3");
+        let mut make = Command::new(python);
         run(make.args(["-m", "venv"]).arg(&folder), "install the Debian package python3-venv");
         let mut install = Command::new(folder.join("bin/python"));
         install.args(["-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check"]);
