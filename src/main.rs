@@ -61,7 +61,7 @@ fn run(screen: &Arc<Screen>, not_taken: Vec<String>) -> Result<Infallible, Failu
         tracing::warn!("{missed}");
     }
     pid1::power::take_ctrl_alt_del()?;
-    rustls::crypto::ring::default_provider()
+    orama_config::trust::provider()
         .install_default()
         .map_err(|_| "another TLS provider is installed already")?;
     let config = orama_config::load(Path::new(orama_config::PATH))?;

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 /// Gives the way to write to a service's log.
 fn node(folder: &Path, config: &str) -> impl Fn(&str, &str) + use<> {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orama_config::trust::provider().install_default();
     let (logs, own, facts) = (Logs::at(folder), AgentLog::default(), Facts::default());
     own.push("booted".into());
     orama_agent::shipping::start(toml::from_str(config).unwrap(), &logs, own, facts.clone());
@@ -139,7 +139,7 @@ async fn loki_gets_the_current_login_and_a_refused_one_raises_an_alarm() {
     let server = server.workers(1).bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/push", server.addrs()[0]);
     actix_rt::spawn(server.run());
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orama_config::trust::provider().install_default();
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join(orama_volume::vault::AGENT_DIRECTORY)).unwrap();
     let (logs, own, facts) = (Logs::at(folder.path()), AgentLog::default(), Facts::default());

@@ -12,7 +12,7 @@ jobs:
   release:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
-    container: rust:1.95.0-bookworm
+    container: rust:1.100.1-bookworm
     env:
       # The checkout belongs to the runner's user, and the container runs as root.
       GIT_CONFIG_COUNT: "1"
@@ -24,7 +24,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@4b73464bb391d4059bd26b0524d20df3927bd417 # v6.3.0
         with:
-          go-version: "1.26.8"
+          go-version: "1.27.5"
           cache: false
       - run: cargo xtask audit
       - run: cargo xtask dist

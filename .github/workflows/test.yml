@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       # Host tests and scenarios make namespaces, cgroups and loop devices.
       options: --privileged --init --cgroupns=host --volume /dev:/dev
     env:
@@ -29,7 +29,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@4b73464bb391d4059bd26b0524d20df3927bd417 # v6.3.0
         with:
-          go-version: "1.26.8"
+          go-version: "1.27.5"
           cache: false
       - run: rustup component add clippy rustfmt
       - run: cargo xtask test

@@ -19,7 +19,7 @@ fn run(Command::Dev(command): Command) -> Result<ExitCode, Failure> {
 }
 
 fn main() -> ExitCode {
-    let _first = rustls::crypto::ring::default_provider().install_default();
+    let _first = orama_config::trust::provider().install_default();
     run(Command::parse()).unwrap_or_else(|error| {
         eprintln!("error: {}", orama_actors::describe(&*error));
         ExitCode::FAILURE

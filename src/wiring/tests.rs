@@ -173,7 +173,7 @@ impl Machine {
     }
 
     async fn run(&self) -> End {
-        let _installed = rustls::crypto::ring::default_provider().install_default();
+        let _installed = orama_config::trust::provider().install_default();
         let config = "[owner]\nwallet = '0x7E5F4552091A69125d5DfCb7b8C2659029395Bdf'";
         let settings = Settings {
             policies: Path::new(env!("CARGO_MANIFEST_DIR")).join("policies"),

@@ -88,7 +88,10 @@ pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, Di
     toolchain::check(&workspace.root, arguments.buildroot.is_none()).map_err(not_started)?;
     crate::setup::ensure_needs(&[crate::setup::Need::Kernel]).map_err(not_started)?;
     let tools = create(&out.join(TOOLS))?;
+    let same_file = tools.try_clone().map_err(failed(&out.join(TOOLS)))?;
     run(Command::new("dpkg-query").arg("--show").args(HOST_TOOLS.split(' ')).stdout(tools))?;
+    // Debian's GCC compiles only the kernel if PATH has another.
+    run(Command::new("cc").arg("--version").env("LC_ALL", "C").stdout(same_file))?;
     let debian = locked_packages(workspace, arguments.inputs.as_deref())?;
     if !is_committed(&workspace.root) {
         eprintln!("warning: nobody can reproduce this archive: `git status` fails or shows changes");

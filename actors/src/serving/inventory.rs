@@ -48,7 +48,8 @@ fn list_copies(inputs: &Inputs) -> Option<BTreeMap<String, OwnData>> {
         (name.clone(), data)
     });
     let was_open = inputs.node.get().volume_ready;
-    Some(report.collect()).filter(|_| was_open && inputs.node.get().volume_ready)
+    let report = report.collect();
+    (was_open && inputs.node.get().volume_ready).then_some(report)
 }
 
 fn is_member(membership: &ClusterMembership, Holder { node_id, public_key }: &Holder) -> bool {

@@ -107,7 +107,7 @@ impl Request {
                 error => PeerError::Unreachable(describe(&error)),
             });
             match reply.status() {
-                StatusCode::NOT_FOUND | StatusCode::NO_CONTENT => Ok(None),
+                StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NO_CONTENT => Ok(None),
                 StatusCode::OK => body.map(Some),
                 status => {
                     Err(PeerError::Refused(status.as_u16(), printable(&String::from_utf8_lossy(&body?))))

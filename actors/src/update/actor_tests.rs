@@ -336,7 +336,7 @@ impl Node {
                 UpdateActor::new(links.clone(), Arc::clone(&settings), Arc::clone(&screen))
                     .first_check_after(first_check.unwrap_or(FIRST_CHECK))
                     .of_flavour(Some("mainnet".into()))
-                    .signed_by_owner(Some(wallet().public_key().address()).filter(|_| !names_signers))
+                    .signed_by_owner((!names_signers).then(|| wallet().public_key().address()))
                     .owned_by(Some(wallet().public_key().address()))
             },
         ));

@@ -180,7 +180,7 @@ async fn fetch(
         let server: Uri = url.parse().map_err(|_| "not a URL")?;
         let (mut current, mut address) = (server.clone(), None);
         for _ in 0..=REDIRECTS_MAX {
-            // No connection is used twice: awc would reuse one that an HTTP/1.0 server is about to close.
+            // No connection is used twice, as the server may be about to close it.
             let mut request = client.get(&current).force_close().timeout(time);
             if let Some(address) = address {
                 request = request.address(address);

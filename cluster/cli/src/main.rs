@@ -210,7 +210,7 @@ enum Command {
 
 fn main() -> ExitCode {
     // rustls refuses to choose if the build has more than one provider.
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
+    if orama_config::trust::provider().install_default().is_err() {
         output::stderr_line("error: a TLS provider was installed twice");
         return ExitCode::FAILURE;
     }

@@ -34,8 +34,13 @@ impl Rig {
         let libraries = rig.run(&[&["ldd", "/bin/busybox"], programs].concat());
         let files = libraries.split_whitespace().filter(|word| word.starts_with('/') && !word.ends_with(':'));
         let files = files.chain(["/bin/busybox"]);
-        let base =
-            files.fold(Layer::at(1000), |base, path| base.program(&path[1..], fs::read(path).unwrap()));
+        let base = files.fold(Layer::at(1000), |base, path| {
+            // The image has no ld.so.cache, through which this machine may find a newer compiler's libraries anywhere.
+            let is_found = ["/bin/", "/lib"].iter().any(|start| path.starts_with(start));
+            let inside =
+                if is_found { path[1..].into() } else { format!("lib/{}", path.rsplit('/').next().unwrap()) };
+            base.program(&inside, fs::read(path).unwrap())
+        });
         let applets = rig.run(&["busybox", "--list"]);
         let applets = applets.lines().filter(|name| *name != "busybox");
         let base = applets.fold(base, |base, name| base.link(&format!("bin/{name}"), "busybox"));

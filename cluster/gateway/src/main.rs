@@ -71,7 +71,7 @@ type Failure = Box<dyn std::error::Error>;
 
 fn main() -> ExitCode {
     // First of all: rustls panics at its first use when it has to guess the provider.
-    if rustls::crypto::ring::default_provider().install_default().is_err() {
+    if orama_config::trust::provider().install_default().is_err() {
         eprintln!("orama-gateway: another cryptography provider is installed already");
         return ExitCode::FAILURE;
     }

@@ -120,7 +120,12 @@ async fn the_certificate_of_a_service_that_ends_tls_itself_is_watched() {
         (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::new([NAME.into()]).unwrap());
     old.not_after = rcgen::date_time_ymd(2020, 1, 1);
     let (chain, key) = (vec![old.self_signed(&key).unwrap().into()], key.serialize_der().try_into().unwrap());
-    let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap();
+    let config = rustls::ServerConfig::builder_with_provider(orama_config::trust::provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain, key)
+        .unwrap();
     let listener = tokio::net::TcpListener::bind((gateway.overlay(2), PORT)).await.unwrap();
     let instance = site::Instance::start(&gateway, 2).await;
     site::list(

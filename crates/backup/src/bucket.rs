@@ -48,7 +48,7 @@ impl Bucket {
             Some(pem) => connector::roots(pem.as_bytes()).ok_or_else(|| wrong("ca"))?,
             None => roots,
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(orama_config::trust::provider());
         let tls = TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider);
         let config = ureq::Agent::config_builder().proxy(proxy).max_redirects(0).http_status_as_error(false);
         Ok(Self {

@@ -117,10 +117,21 @@ pub fn mac_address(text: &str) -> Option<[u8; 6]> {
     text.split([':', '-']).map(byte).collect::<Option<Vec<u8>>>()?.try_into().ok()
 }
 
+/// Reads an address with a prefix length. Octets with leading zeros are decimal, as every release has read them.
+pub fn with_prefix(text: &str) -> Result<Ipv4Net, ipnet::AddrParseError> {
+    let octets = text.split('.').map(|mut octet| {
+        while let [b'0', b'0'..=b'9', ..] = octet.as_bytes() {
+            octet = &octet[1..];
+        }
+        octet
+    });
+    Vec::from_iter(octets).join(".").parse()
+}
+
 fn address<'de, D: Deserializer<'de>>(input: D) -> Result<Ipv4Net, D::Error> {
     let text = String::deserialize(input)?;
     let problem = |_| format!("{text:?} is not an IPv4 address with a prefix length, like 192.0.2.10/24");
-    text.parse().map_err(problem).map_err(D::Error::custom)
+    with_prefix(&text).map_err(problem).map_err(D::Error::custom)
 }
 
 #[cfg(test)]
@@ -139,6 +150,16 @@ mod tests {
         let Mode::Static(fixed) = fixed.mode else { panic!("not static") };
         assert_eq!(fixed.address.to_string(), "203.0.113.7/24");
         assert_eq!(fixed.gateway, Some(Ipv4Addr::new(203, 0, 113, 1)));
+    }
+
+    #[test]
+    fn leading_zeros_change_no_address() {
+        let parse = |address| toml::from_str::<UplinkConfig>(&format!("mode.static.address = '{address}'"));
+        for (padded, plain) in [("192.168.001.010/24", "192.168.1.10/24"), ("010.000.00.000/8", "10.0.0.0/8")]
+        {
+            assert_eq!(parse(padded).unwrap(), parse(plain).unwrap());
+        }
+        assert!(parse("10..0.1/8").is_err());
     }
 
     #[test]

@@ -9,10 +9,26 @@ use std::sync::Arc;
 use rustls::CertificateError::{NotValidForNameContext, Other, UnknownIssuer};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore, SignatureScheme, WantsVerifier,
+};
+
+/// The cryptography of every TLS client and server.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange: see docs/decisions.md")]
+pub fn provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
+
+/// Begins a client's configuration, with TLS 1.2 and 1.3.
+pub fn client() -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    let builder = ClientConfig::builder_with_provider(provider().into());
+    builder.with_safe_default_protocol_versions().expect("ring has cipher suites for both versions")
+}
 
 /// The certificates in PEM text, which may be indented or have byte order marks.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
@@ -23,8 +39,7 @@ pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Err
 
 /// Trusts these certificates and those that they signed. Dates and names are checked for both.
 pub fn only(listed: Vec<CertificateDer<'static>>) -> Result<ClientConfig, Error> {
-    let (mut roots, algorithms) =
-        (RootCertStore::empty(), ring::default_provider().signature_verification_algorithms);
+    let (mut roots, algorithms) = (RootCertStore::empty(), provider().signature_verification_algorithms);
     if roots.add_parsable_certificates(listed.clone()).0 == 0 {
         return Err(rustls::CertificateError::BadEncoding.into());
     }
@@ -63,10 +78,8 @@ pub type Check =
 
 /// Trusts what `check` accepts. The handshake still proves that the server has the certificate's key.
 pub fn checked_by(check: Box<Check>) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(ring::default_provider());
-    let verifier = Arc::new(Verifier { check, algorithms: provider.signature_verification_algorithms });
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+    let verifier = Arc::new(Verifier { check, algorithms: provider().signature_verification_algorithms });
+    Ok(client().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
 }
 
 struct Verifier {

@@ -57,7 +57,7 @@ pub fn read_sections(read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> io::Res
         Some([0x0b, 0x01, ..]) => number::<4>(optional, 28),
         _ => 0,
     };
-    let section = |entry: &[u8]| {
+    let section = |entry: &[u8; SECTION_BYTES]| {
         let in_memory = number::<4>(entry, 8);
         Section {
             name: String::from_utf8_lossy(&entry[..8]).trim_end_matches('\0').to_owned(),
@@ -66,7 +66,7 @@ pub fn read_sections(read: impl Fn(&mut [u8], u64) -> io::Result<()>) -> io::Res
             end_address: image_base.saturating_add(number::<4>(entry, 12) + in_memory),
         }
     };
-    Ok(Some(table.chunks_exact(SECTION_BYTES).map(section).collect()))
+    Ok(Some(table.as_chunks::<SECTION_BYTES>().0.iter().map(section).collect()))
 }
 
 /// What the headers say about the whole file.
@@ -87,7 +87,7 @@ pub fn summary(file: &[u8]) -> Option<Summary> {
     let (optional, table) = header[HEADER_BYTES..].split_at(number::<2>(header, 20) as usize);
     let certificates = optional.get(CERTIFICATES_AT..CERTIFICATES_AT + 8);
     let certificates = certificates.map_or((0, 0), |entry| (number::<4>(entry, 0), number::<4>(entry, 4)));
-    let entries = table.chunks_exact(SECTION_BYTES).take(count);
+    let entries = table.as_chunks::<SECTION_BYTES>().0.iter().take(count);
     let mut parts =
         entries.map(|entry| (number::<4>(entry, 20), number::<4>(entry, 16))).chain([certificates]);
     let is_whole = parts.all(|(at, bytes)| at + bytes <= file.len() as u64);

@@ -118,7 +118,7 @@ impl Extension {
         let unusable = |source| ExtendError::Published { path: self.from.clone(), source };
         let unwritable = |source| ExtendError::Write { path: out.clone(), source };
         let trust = Trust { threshold: self.threshold.unwrap_or(1), signers: self.signer.clone() };
-        let published = Published::open(&self.from, Some(&trust).filter(|_| !self.signer.is_empty()));
+        let published = Published::open(&self.from, (!self.signer.is_empty()).then_some(&trust));
         let published = published.map_err(unusable)?;
         let (version, os_release) = self.plan(&published, &out).map_err(unusable)?;
         check_version(&version)?;

@@ -7,8 +7,8 @@ use std::process::Command;
 
 use crate::tool::{ToolError, run, tool};
 
-pub const RUST: &str = "1.95.0";
-pub const GO: &str = "1.26.8";
+pub const RUST: &str = "1.100.1";
+pub const GO: &str = "1.27.5";
 
 #[derive(Debug, thiserror::Error)]
 pub enum ToolchainError {

@@ -61,7 +61,7 @@ impl Xorshift {
 
     fn secret(&mut self, class: Class) -> Secret {
         let mut random = [0; 32];
-        random.chunks_exact_mut(8).for_each(|word| word.copy_from_slice(&self.next().to_le_bytes()));
+        random.as_chunks_mut().0.fill_with(|| self.next().to_le_bytes());
         match class {
             Class::Always(secret) => secret,
             Class::Random => random,

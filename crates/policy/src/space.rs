@@ -50,7 +50,7 @@ impl Cube {
             let at = usize::from(index);
             let mut bits = other.fixed[at] & !self.fixed[at];
             while bits != 0 {
-                let bit = bits & bits.wrapping_neg();
+                let bit = bits.isolate_lowest_one();
                 bits &= !bit;
                 out.push(rest.with(index, bit, !other.value[at]));
                 rest = rest.with(index, bit, other.value[at]);

@@ -108,7 +108,8 @@ pub(crate) fn dependencies(path: &Path) -> Option<(Vec<String>, Vec<PathBuf>)> {
     let dynamic = segments.iter().find(|segment| segment.kind == PT_DYNAMIC)?;
     let dynamic = read(dynamic.offset, dynamic.bytes)?;
     let values = |tag: u64| -> Vec<u64> {
-        dynamic.chunks_exact(16).filter(|entry| word(entry, 0) == tag).map(|entry| word(entry, 8)).collect()
+        let entries = dynamic.as_chunks::<16>().0.iter();
+        entries.filter(|&entry| word(entry, 0) == tag).map(|entry| word(entry, 8)).collect()
     };
     let address = values(DT_STRTAB).pop()?;
     let strings = segments.iter().filter(|segment| segment.kind == PT_LOAD).find_map(|segment| {

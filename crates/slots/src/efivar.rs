@@ -58,7 +58,7 @@ pub(crate) fn boot_device_path(efivars: &Path) -> Option<Vec<u8>> {
     let option = read(&format!("Boot{current:04X}"))?;
     // Its own attributes and the length of the path come first, then a description in UTF-16.
     let described = option.get(ATTRIBUTES_BYTES + 6..)?;
-    let end = described.chunks_exact(2).position(|unit| unit == [0, 0])?;
+    let end = described.as_chunks::<2>().0.iter().position(|unit| *unit == [0, 0])?;
     Some(described[2 * (end + 1)..].to_vec())
 }
 
@@ -68,7 +68,7 @@ fn decode(bytes: &[u8]) -> Option<String> {
     if !value.len().is_multiple_of(2) {
         return None;
     }
-    let units: Vec<u16> = value.chunks_exact(2).map(|pair| u16::from_le_bytes([pair[0], pair[1]])).collect();
+    let units: Vec<u16> = value.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
     let (last, text) = units.split_last()?;
     if *last != 0 || text.contains(&0) {
         return None;

@@ -128,7 +128,6 @@ impl<'d, D: Device> Esp<'d, D> {
         }
         let mut bytes = vec![0; (clusters as usize + 2) * 4];
         device.read_at(&mut bytes, reserved * sector_bytes).map_err(EspError::Read)?;
-        let entry = |raw: &[u8]| u32::from_le_bytes([raw[0], raw[1], raw[2], raw[3]]);
         let mut esp = Esp {
             device,
             cluster_bytes: per_cluster * sector_bytes,
@@ -138,7 +137,7 @@ impl<'d, D: Device> Esp<'d, D> {
             summary_at: half(48) * sector_bytes,
             data_at: data_sector * sector_bytes,
             root: word(44) as u32,
-            table: bytes.chunks_exact(4).map(entry).collect(),
+            table: bytes.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect(),
             folder: Vec::new(),
             _alone: alone,
         };

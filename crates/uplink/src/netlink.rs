@@ -1,18 +1,19 @@
 //! Talks rtnetlink: lists and watches interfaces, sets links up, replaces addresses and routes. Decides nothing.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use ipnet::Ipv4Net;
 use rtnetlink::packet_route::link::{LinkAttribute, LinkFlags, LinkInfo, LinkLayerType, LinkMessage};
 use rtnetlink::packet_route::route::{RouteMessage, RouteScope};
-use rtnetlink::{
-    AddressMessageBuilder, Handle, LinkMessageBuilder, LinkUnspec, MulticastGroup, RouteMessageBuilder,
-};
+use rtnetlink::proto::NetlinkProtoError;
+use rtnetlink::{Handle, LinkUnspec, MulticastGroup, RouteMessageBuilder};
 
 use crate::interfaces::Interface;
 use crate::lease::{Lease, Route};
+
+const LIST_TRIES: u32 = 20;
 
 /// What could not be done to the kernel's network state.
 #[derive(Debug, thiserror::Error)]
@@ -61,25 +62,28 @@ impl Netlink {
         Ok(Self(handle))
     }
 
-    pub async fn interfaces(&self) -> Result<Vec<Interface>, NetlinkError> {
-        self.0
-            .link()
-            .get()
-            .execute()
-            .map_ok(|message| describe(&message))
-            .try_collect()
-            .await
-            .map_err(NetlinkError::List)
+    /// The kernel marks a list as incomplete if an interface came or went meanwhile, as when a service starts. Each try has
+    /// its own socket, because one that is still receiving a list refuses to begin another.
+    pub async fn interfaces() -> Result<Vec<Interface>, NetlinkError> {
+        let mut tries = 1..LIST_TRIES;
+        loop {
+            let links = Self::open()?.0.link().dump().execute();
+            let links = links.filter(|link| std::future::ready(!is_malformed(link)));
+            match links.map_ok(|message| describe(&message)).try_collect().await {
+                Err(rtnetlink::Error::IncompleteDump) if tries.next().is_some() => {}
+                listed => return listed.map_err(NetlinkError::List),
+            }
+        }
     }
 
     pub async fn set_up(&self, interface: &Interface) -> Result<(), NetlinkError> {
-        let message = LinkMessageBuilder::<LinkUnspec>::new().index(interface.index).up().build();
+        let message = LinkUnspec::new_with_ifindex(interface.index).up().build();
         let request = self.0.link().set(message).execute();
         request.await.map_err(|source| NetlinkError::Up { interface: interface.name.clone(), source })
     }
 
     pub async fn set_mtu(&self, interface: &Interface, mtu: u16) -> Result<(), NetlinkError> {
-        let message = LinkMessageBuilder::<LinkUnspec>::new().index(interface.index).mtu(mtu.into()).build();
+        let message = LinkUnspec::new_with_ifindex(interface.index).mtu(mtu.into()).build();
         let request = self.0.link().set(message).execute();
         request.await.map_err(|source| NetlinkError::Mtu { interface: interface.name.clone(), mtu, source })
     }
@@ -87,11 +91,11 @@ impl Netlink {
     /// Puts a lease on its interface, where it may be already. Only the address and the default route are essential.
     pub async fn put(&self, index: u32, lease: &Lease) -> Result<(), NetlinkError> {
         let (interface, address) = (|| lease.interface.clone(), lease.address);
-        let add = self.0.address().add(index, IpAddr::V4(address.addr()), address.prefix_len());
-        let request = add.replace().execute();
+        let request =
+            self.0.address().replace_ip(index, address.addr().into(), address.prefix_len()).execute();
         request.await.map_err(|source| NetlinkError::Address { interface: interface(), address, source })?;
         for route in &lease.routes {
-            if let Err(source) = self.0.route().add(message(index, route)).replace().execute().await {
+            if let Err(source) = self.0.route().replace(message(index, route)).execute().await {
                 let error =
                     NetlinkError::Route { interface: interface(), destination: route.destination, source };
                 if route.is_default() {
@@ -115,15 +119,22 @@ impl Netlink {
             }
         }
         if new.is_none_or(|new| new.address != old.address) {
-            let address = AddressMessageBuilder::<Ipv4Addr>::new()
-                .index(index)
-                .address(old.address.addr(), old.address.prefix_len())
-                .build();
-            if let Err(error) = self.0.address().del(address).execute().await {
+            let request = self.0.address().del_ip(index, old.address.addr().into(), old.address.prefix_len());
+            if let Err(error) = request.execute().await {
                 tracing::debug!(address = %old.address, %error, "old address was not there");
             }
         }
     }
+}
+
+/// One interface that cannot be decoded must not keep the node off the others.
+fn is_malformed(link: &Result<LinkMessage, rtnetlink::Error>) -> bool {
+    let Err(rtnetlink::Error::NetlinkProtoError(NetlinkProtoError::MalformedMessage { error, .. })) = link
+    else {
+        return false;
+    };
+    tracing::warn!(%error, "ignoring an interface whose description cannot be decoded");
+    true
 }
 
 fn describe(message: &LinkMessage) -> Interface {
@@ -138,7 +149,7 @@ fn describe(message: &LinkMessage) -> Interface {
             LinkAttribute::IfName(name) => interface.name.clone_from(name),
             LinkAttribute::Address(mac) => interface.mac = mac.as_slice().try_into().unwrap_or_default(),
             LinkAttribute::Mtu(mtu) => interface.mtu = u16::try_from(*mtu).unwrap_or(u16::MAX),
-            LinkAttribute::Carrier(carrier) => interface.has_link = interface.is_up && *carrier == 1,
+            LinkAttribute::Carrier(carrier) => interface.has_link = interface.is_up && *carrier,
             LinkAttribute::CarrierChanges(count) => interface.link_changes = *count,
             // Only drivers of software interfaces register a kind. The same question put to /sys/class/net would be
             // answered for the namespace that mounted it, not for ours.
@@ -153,7 +164,7 @@ fn describe(message: &LinkMessage) -> Interface {
 
 fn message(index: u32, route: &Route) -> RouteMessage {
     let destination = route.destination.trunc();
-    let mut builder = RouteMessageBuilder::<Ipv4Addr>::new()
+    let mut builder = RouteMessageBuilder::<Ipv4Addr>::new_static()
         .destination_prefix(destination.addr(), destination.prefix_len())
         .output_interface(index);
     builder = match route.via {

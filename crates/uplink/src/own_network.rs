@@ -9,10 +9,9 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use futures_util::TryStreamExt as _;
 use nix::sched::{CloneFlags, unshare};
 use orama_firewall::networks::{GATEWAY, GROUP, Side, instance_address, interface};
-use rtnetlink::packet_route::address::AddressAttribute;
 use rtnetlink::packet_route::link::{InfoData, InfoVeth};
 use rtnetlink::packet_route::route::RouteScope;
-use rtnetlink::{Handle, LinkUnspec, LinkVeth, RouteMessageBuilder};
+use rtnetlink::{AddressMessageBuilder, Handle, LinkUnspec, LinkVeth, RouteMessageBuilder};
 
 const INSIDE: &str = "eth0";
 const LOOPBACK: u32 = 1;
@@ -21,17 +20,13 @@ const LOOPBACK: u32 = 1;
 pub fn prepare_node() -> io::Result<()> {
     on_own_thread(async || {
         let (node, block) = (connect()?, Ipv4Addr::new(GATEWAY.octets()[0], 0, 0, 0));
-        node.address()
-            .add(LOOPBACK, GATEWAY.into(), 32)
-            .replace()
-            .execute()
-            .await
-            .map_err(io::Error::other)?;
+        node.address().replace_ip(LOOPBACK, GATEWAY.into(), 32).execute().await.map_err(io::Error::other)?;
         // A client needs a route to a name before NAT replaces it. The packet filter refuses what stays on this route.
-        let route =
-            RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(block, 13).output_interface(LOOPBACK);
+        let route = RouteMessageBuilder::<Ipv4Addr>::new_static()
+            .destination_prefix(block, 13)
+            .output_interface(LOOPBACK);
         let route = route.scope(RouteScope::Link).pref_source(GATEWAY).build();
-        node.route().add(route).replace().execute().await.map_err(io::Error::other)?;
+        node.route().replace(route).execute().await.map_err(io::Error::other)?;
         // NAT has few ports for each destination, and a closed connection would keep one for two minutes.
         fs::write("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_time_wait", "10")?;
         // Otherwise any stray segment would take an entry of the table.
@@ -47,7 +42,7 @@ pub fn create(uid: u32, side: Side, mtu: u32) -> io::Result<OwnedFd> {
         let (node, name, address) = (connect()?, interface(uid, side), instance_address(uid, side));
         // The kernel may still be dismantling the last one, so either step may find nothing.
         if let Ok(old) = index_of(&node, &name).await {
-            let _best_effort = node.link().del(old).execute().await;
+            let _best_effort = node.link().del_ifindex(old).execute().await;
         }
         unshare(CloneFlags::CLONE_NEWNET)?;
         // Landlock's port lists hold for neither, and each namespace has its own settings. A kernel may lack MPTCP.
@@ -59,14 +54,14 @@ pub fn create(uid: u32, side: Side, mtu: u32) -> io::Result<OwnedFd> {
         let (namespace, inside) = (File::open("/proc/thread-self/ns/net")?, connect()?);
         let link = async {
             let peer = LinkUnspec::new_with_name(INSIDE).mtu(mtu).setns_by_fd(namespace.as_raw_fd()).build();
-            let pair = LinkVeth::new(&name, INSIDE).set_info_data(InfoData::Veth(InfoVeth::Peer(peer)));
+            let pair = LinkVeth::new(&name, INSIDE).set_info_data(InfoData::Veth(vec![InfoVeth::Peer(peer)]));
             node.link().add(pair.mtu(mtu).link_group(GROUP).build()).execute().await?;
             set_up(&inside, LOOPBACK).await?;
             configure(&node, &name, [GATEWAY, address]).await?;
             configure(&inside, INSIDE, [address, GATEWAY]).await?;
             inside
                 .route()
-                .add(RouteMessageBuilder::<Ipv4Addr>::new().gateway(GATEWAY).build())
+                .add(RouteMessageBuilder::<Ipv4Addr>::new_static().gateway(GATEWAY).build())
                 .execute()
                 .await
         };
@@ -76,19 +71,17 @@ pub fn create(uid: u32, side: Side, mtu: u32) -> io::Result<OwnedFd> {
 
 async fn configure(handle: &Handle, name: &str, [own, peer]: [Ipv4Addr; 2]) -> Result<(), rtnetlink::Error> {
     let index = index_of(handle, name).await?;
-    let mut request = handle.address().add(index, own.into(), 32);
-    request.message_mut().attributes =
-        vec![AddressAttribute::Local(own.into()), AddressAttribute::Address(peer.into())];
-    request.execute().await?;
+    let address = AddressMessageBuilder::<Ipv4Addr>::new().ifindex(index).address(own, 32).peer(peer);
+    handle.address().add(address.build()).execute().await?;
     set_up(handle, index).await
 }
 
 async fn set_up(handle: &Handle, index: u32) -> Result<(), rtnetlink::Error> {
-    handle.link().set(LinkUnspec::new_with_index(index).up().build()).execute().await
+    handle.link().set(LinkUnspec::new_with_ifindex(index).up().build()).execute().await
 }
 
 async fn index_of(handle: &Handle, name: &str) -> Result<u32, rtnetlink::Error> {
-    let found = handle.link().get().match_name(name.to_owned()).execute().try_next().await?;
+    let found = handle.link().dump().match_name(name).execute().try_next().await?;
     found.map(|link| link.header.index).ok_or(rtnetlink::Error::RequestFailed)
 }
 

@@ -117,7 +117,7 @@ impl Task {
             self.links = Some(LinkChanges::open()?);
         }
         let netlink = Netlink::open()?;
-        let all = netlink.interfaces().await?;
+        let all = Netlink::interfaces().await?;
         let named = interfaces::candidates(all.clone(), self.config.interface.as_deref(), self.virtual_cards);
         let is_mixed = self.uplink.has_dhcp_beside(&self.config);
         let every = interfaces::candidates(all.clone(), None, self.virtual_cards);

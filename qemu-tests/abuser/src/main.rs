@@ -60,8 +60,8 @@ fn memory() -> ! {
 fn disk() -> ! {
     let block = vec![7u8; 64 * 1024];
     let mut told = false;
-    for number in 0u64.. {
-        let file = OpenOptions::new().create(true).append(true).open(format!("fill-{}", number % 8));
+    for number in (0..8).cycle() {
+        let file = OpenOptions::new().create(true).append(true).open(format!("fill-{number}"));
         if let Err(error) = file.and_then(|mut file| file.write_all(&block)) {
             if !told {
                 println!("the disk is full: {error}");

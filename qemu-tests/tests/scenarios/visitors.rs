@@ -104,7 +104,7 @@ fn a_node_holds_ten_thousand_visitors_and_survives_clients_that_never_read() {
 }
 
 fn visit(owned: &OwnedCluster, count: usize) -> Vec<TcpStream> {
-    let config = rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty());
+    let config = orama_config::trust::client().with_root_certificates(rustls::RootCertStore::empty());
     let (name, mut hello) = ("site.example.com".try_into().or_fail(), Vec::new());
     let mut client = rustls::ClientConnection::new(Arc::new(config.with_no_client_auth()), name).or_fail();
     client.write_tls(&mut hello).or_fail();

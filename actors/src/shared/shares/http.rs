@@ -67,7 +67,9 @@ fn unsent(error: &SendRequestError) -> Failure {
         SendRequestError::Send(error) => Failure::Unreachable(error.to_string()),
         // Upstream's rate limiter closes a connection without reading it, which resets it.
         SendRequestError::Response(ParseError::Io(error)) => Failure::Unreachable(error.to_string()),
-        SendRequestError::Response(error) => Failure::Malformed(error.to_string()),
+        SendRequestError::Response(error) if !matches!(error, ParseError::Incomplete) => {
+            Failure::Malformed(error.to_string())
+        }
         other => Failure::Unreachable(other.to_string()),
     }
 }
@@ -76,5 +78,31 @@ fn unread(error: &PayloadError, limit: usize) -> Failure {
     match error {
         PayloadError::Overflow => Failure::Malformed(format!("its answer has more than {limit} bytes")),
         other => Failure::Malformed(format!("its answer ended early: {other}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+    use super::*;
+
+    async fn failure_of(response: &str) -> Failure {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let request = awc::Client::new().get(format!("http://{}", listener.local_addr().unwrap()));
+        let serve = async {
+            let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+            while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+            lines.into_inner().write_all(response.as_bytes()).await.unwrap();
+        };
+        tokio::join!(send(request), serve).0.map(drop).unwrap_err()
+    }
+
+    #[actix_rt::test]
+    async fn a_guardian_that_stops_inside_the_head_of_its_response_is_only_unreachable() {
+        for cut in ["", "HTTP/1.1 2", "HTTP/1.1 200 OK\r\ncontent-"] {
+            assert!(matches!(failure_of(cut).await, Failure::Unreachable(_)), "{cut}");
+        }
+        assert!(matches!(failure_of("not HTTP\r\n\r\n").await, Failure::Malformed(_)));
     }
 }

@@ -350,7 +350,7 @@ pub fn run(args: &RestoreArgs, connection: &Connection, output: &Output) -> Resu
     let inheritance = match foreign.as_ref().filter(|_| args.only.is_empty()) {
         Some(dump) => {
             if let Some(former) = Former::of(dump, &chosen.backup, chosen.wallet.address()?) {
-                let consent = Some(&args.consent).filter(|_| !args.rehearse);
+                let consent = (!args.rehearse).then_some(&args.consent);
                 let lacking = declarations::restore(&former, consent, (&gateway, &chosen.wallet), output)?;
                 parts.retain(|part| lacking.iter().all(|name| name != split_part(&part.name).0));
             }

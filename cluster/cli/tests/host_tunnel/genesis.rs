@@ -80,12 +80,11 @@ fn gateway_tls(secret: &str) -> Arc<rustls::ServerConfig> {
     let variables = Variables { node_id: String::new(), wg_ip: MESH_IP.parse().unwrap(), joins: None };
     let (_, pem) = policy.expand_files(&variables, &Common::new(secret, Vec::new())).next().unwrap();
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-    let config =
-        rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate], PrivateKeyDer::from_pem_slice(pem.as_bytes()).unwrap());
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(orama_config::trust::provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate], PrivateKeyDer::from_pem_slice(pem.as_bytes()).unwrap());
     Arc::new(config.unwrap())
 }
 

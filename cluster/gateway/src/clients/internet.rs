@@ -10,7 +10,7 @@ const LIMIT: Duration = Duration::from_secs(10);
 
 /// Follows no redirect and takes every status for an answer.
 pub fn client(roots: RootCerts) -> ureq::Agent {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(orama_config::trust::provider());
     let tls = TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider);
     let config = ureq::Agent::config_builder().proxy(None).max_redirects(0).http_status_as_error(false);
     orama_config::trust::connector::agent(config.timeout_global(Some(LIMIT)).tls_config(tls.build()).build())

@@ -40,6 +40,7 @@ impl Mail {
             return Err("a password is not sent with tls=none".into());
         }
         url.set_query((!plain).then_some("tls=required"));
+        url.set_fragment(None);
         let from = from.filter(|_| !to.is_empty()).ok_or(FORM)?;
         // The default, `EHLO [127.0.0.1]`, is rejected by relays that require a domain name.
         let hello = match Host::parse(from.email.domain()) {
@@ -80,6 +81,11 @@ mod tests {
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
     use super::*;
+
+    #[actix_web::test]
+    async fn a_fragment_is_ignored() {
+        assert!(Mail::parse("smtps://example.com?from=a@example.com&to=b@example.com#note").is_ok());
+    }
 
     #[actix_web::test]
     async fn the_greeting_names_the_domain_of_the_sender_unless_the_url_names_a_host() {

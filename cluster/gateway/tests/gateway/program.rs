@@ -110,7 +110,7 @@ async fn the_key_is_made_once_kept_private_and_rotated_under_a_running_gateway()
     assert_eq!(text(&output.stdout).trim(), data.join("admin.key").display().to_string());
     let new = std::fs::read_to_string(data.join("admin.key")).unwrap();
     assert_ne!(old, new);
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orama_config::trust::provider().install_default();
     let client = crate::harness::trusting(&data.join("gateway.crt"));
     let url = format!("https://{}/v1/fleet/report", address(&lines));
     for (key, expected) in [(old, 401), (new, 200)] {
@@ -144,7 +144,7 @@ async fn an_inherited_socket_is_served() {
     }
     let (_process, lines) = serve(command.env_clear().env("LISTEN_FDS", "1"));
     assert_eq!(address(&lines), expected.to_string());
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orama_config::trust::provider().install_default();
     let client = crate::harness::trusting(&folder.path().join("data/gateway.crt"));
     let sent = client.get(format!("https://{expected}/v1/fleet/report")).send().await.unwrap();
     assert_eq!(sent.status(), 401);
@@ -152,7 +152,7 @@ async fn an_inherited_socket_is_served() {
 
 #[actix_web::test]
 async fn strangers_fill_neither_log_nor_memory() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orama_config::trust::provider().install_default();
     let folder = tempfile::tempdir().unwrap();
     let config = write_config(folder.path(), "");
     let log = folder.path().join("log");

@@ -59,7 +59,7 @@ async fn instance(gateway: &Gateway, last: u8) -> FakeAgent {
 
 fn hello(name: &str) -> Vec<u8> {
     let roots = rustls::RootCertStore::empty();
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let config = orama_config::trust::client().with_root_certificates(roots).with_no_client_auth();
     let (name, mut bytes) = (name.to_owned().try_into().unwrap(), Vec::new());
     rustls::ClientConnection::new(Arc::new(config), name).unwrap().write_tls(&mut bytes).unwrap();
     bytes

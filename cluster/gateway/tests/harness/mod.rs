@@ -87,7 +87,7 @@ impl Gateway {
 
     /// It does not run yet.
     pub fn configure(setting: Setting) -> Self {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = orama_config::trust::provider().install_default();
         let folder = tempfile::tempdir().unwrap();
         let agent_port = Port::reserve();
         let octets = setting.overlay.unwrap_or(agent_port.network());
@@ -280,7 +280,7 @@ impl Resolve for Loopback {
 pub fn trusting(certificate: &Path) -> Client {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(certificate).unwrap()).unwrap();
-    let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = orama_config::trust::client().with_root_certificates(roots).with_no_client_auth();
     // WebSockets need HTTP/1.1. Not `max_http_version`: it throws this whole configuration away.
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     let tcp = actix_tls::connect::Connector::new(Resolver::custom(Loopback)).service();
@@ -310,7 +310,7 @@ where
 pub async fn reaches(gateway: &Gateway, name: &str, trusted: &str) -> bool {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(trusted.as_bytes()).unwrap()).unwrap();
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let config = orama_config::trust::client().with_root_certificates(roots).with_no_client_auth();
     let socket = tokio::net::TcpStream::connect((
         "127.0.0.1",
         gateway.running.as_ref().unwrap().public.unwrap().port(),

@@ -58,7 +58,7 @@ pub async fn install(gateway: &Gateway) -> [String; 2] {
 pub fn trusting(certificate: &str, protocol: &str) -> Arc<rustls::ClientConfig> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()).unwrap();
-    let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let mut config = orama_config::trust::client().with_root_certificates(roots).with_no_client_auth();
     config.alpn_protocols = vec![protocol.into()];
     config.resumption = rustls::client::Resumption::disabled();
     Arc::new(config)

@@ -93,7 +93,7 @@ impl Drop for Cluster {
 
 impl Cluster {
     async fn start() -> Self {
-        let _installed_already = rustls::crypto::ring::default_provider().install_default();
+        let _installed_already = orama_config::trust::provider().install_default();
         let folder = tempfile::tempdir().unwrap();
         unshare(CloneFlags::CLONE_NEWNS).expect("run as root: cargo xtask test host");
         let nothing = None::<&Path>;

@@ -42,7 +42,8 @@ impl Reply {
     pub fn listing(self) -> Option<ListObjectsV2Response> {
         // The parser insists on Amazon's namespace; Google has another, and some servers have none.
         const ROOT: &str = r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">"#;
-        let text = self.text();
+        // It also refuses a whole listing for one date in another format. We need no dates, so they get a name that it skips.
+        let text = self.text().replace("<LastModified", "<Unused").replace("</LastModified", "</Unused");
         let rest = text.split_once("<ListBucketResult")?.1.split_once('>')?.1.trim_end();
         let page = ListObjectsV2::parse_response(&[ROOT, rest].concat()).ok()?;
         // Pruning from a partial list would delete content that an unlisted backup needs.
@@ -96,5 +97,20 @@ impl Reply {
             Error::new(kind, why),
             transient.then(|| Duration::from_secs(self.retry_after().unwrap_or(0).into())),
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_format_of_a_date_does_not_matter_to_a_listing() {
+        for date in ["2027-01-02T03:04:05.000Z", "2027-01-02T03:04:05", "Sat, 02 Jan 2027 03:04:05 GMT", ""] {
+            let object = format!("<Key>a</Key><LastModified>{date}</LastModified><Size>1</Size>");
+            let body = format!("<ListBucketResult><Contents>{object}</Contents></ListBucketResult>").into();
+            let page = Reply { body, ..Reply::default() }.listing().expect(date);
+            assert_eq!(page.contents[0].key, "a");
+        }
     }
 }

@@ -99,10 +99,10 @@ impl Bucket {
             joined.collect::<Vec<_>>().into_iter().chain([own]).collect::<Result<()>>()
         })?;
         let etags = std::mem::take(&mut lock(&progress).etags);
-        Ok(self
-            .bucket
+        self.bucket
             .complete_multipart_upload(None, key, upload, etags.values().map(String::as_str))
-            .body())
+            .body()
+            .map_err(Error::other)
     }
 
     fn upload(&self, key: &str, content: &mut (dyn Read + Send)) -> Result<()> {

@@ -63,7 +63,11 @@ fn a_ca_is_an_issuer_or_the_servers_own_certificate() {
     ] {
         let chain = vec![CertificateDer::from_pem_slice(served.as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-        let config = rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+        let config = rustls::ServerConfig::builder_with_provider(orama_config::trust::provider().into())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(chain, key);
         let (config, to) = (Arc::new(config.unwrap()), server.address);
         let address = proxy::listen(move |client| {
             let mut tls =

@@ -75,7 +75,7 @@ fn is_local(rule: &RuleMessage, wanted_priority: u32) -> bool {
 }
 
 fn is_old_blackhole(rule: &RuleMessage) -> bool {
-    rule.header.action == RuleAction::Blackhole
+    rule.header.action == RuleAction::BlackHole
         && priority(rule) == BLACKHOLE_PRIORITY
         && rule.attributes.contains(&RuleAttribute::Destination(MESH_NETWORK.addr().into()))
 }

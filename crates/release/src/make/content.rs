@@ -61,7 +61,7 @@ impl Content {
     pub fn root_hash(&self, salt: &[u8]) -> Hash {
         let level = |blocks: &[u8]| -> Vec<u8> {
             let hash = |block| Sha256::new().chain_update(salt).chain_update(block).finalize();
-            blocks.chunks_exact(BLOCK_BYTES).flat_map(hash).collect()
+            blocks.as_chunks::<BLOCK_BYTES>().0.iter().flat_map(hash).collect()
         };
         let mut hashes = level(self.root());
         while hashes.len() > 32 {

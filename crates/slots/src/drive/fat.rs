@@ -48,9 +48,9 @@ impl Fat {
         };
         fat.root = root.ok()?;
         // Windows writes the label only into the root directory.
-        let in_root = fat.root.chunks_exact(32).filter(|slot| slot[11] & 0x1f == ATTRIBUTE_VOLUME);
+        let in_root = fat.root.as_chunks::<32>().0.iter().filter(|slot| slot[11] & 0x1f == ATTRIBUTE_VOLUME);
         let in_boot = &boot[if is_fat32 { 71 } else { 43 }..];
-        let is_ours = in_root.chain([in_boot]).any(|slot| is_label(&slot[..11], label));
+        let is_ours = in_root.map(|slot| &slot[..]).chain([in_boot]).any(|slot| is_label(&slot[..11], label));
         is_ours.then_some(fat)
     }
 

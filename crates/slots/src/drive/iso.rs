@@ -64,7 +64,7 @@ impl Iso {
         let end = NAME_AT + usize::from(record[NAME_AT - 1]);
         let own = record.get(NAME_AT..end)?;
         let name = if self.is_joliet {
-            let units = own.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+            let units = own.as_chunks().0.iter().copied().map(u16::from_be_bytes);
             String::from_utf16_lossy(&units.collect::<Vec<_>>())
         } else {
             let long = record.get(end.next_multiple_of(2)..).and_then(rock_ridge_name);

@@ -38,7 +38,7 @@ struct LongName {
 /// All entries but `.`, `..` and the volume's name, and the slot where the folder ends.
 pub(crate) fn parse(folder: &[u8]) -> (Vec<Entry>, usize) {
     let (mut entries, mut long) = (Vec::new(), None::<LongName>);
-    for (index, slot) in folder.chunks_exact(SLOT_BYTES).enumerate() {
+    for (index, slot) in folder.as_chunks::<SLOT_BYTES>().0.iter().enumerate() {
         if slot[0] == 0 {
             return (entries, index);
         }
@@ -77,8 +77,8 @@ fn continued(before: Option<LongName>, index: usize, slot: &[u8]) -> Option<Long
         _ => return None,
     };
     long.missing = number.checked_sub(1)?;
-    let units = [1..11, 14..26, 28..32].into_iter().flat_map(|range| slot[range].chunks_exact(2));
-    long.units.splice(0..0, units.map(|pair| u16::from_le_bytes([pair[0], pair[1]])));
+    let units = [1..11, 14..26, 28..32].into_iter().flat_map(|range| slot[range].as_chunks().0);
+    long.units.splice(0..0, units.copied().map(u16::from_le_bytes));
     Some(long)
 }
 
@@ -119,7 +119,7 @@ pub(super) fn slots_of(name: &str, short: [u8; 11], cluster: u32, bytes: u32) ->
         units.resize(units.len().next_multiple_of(UNITS_PER_SLOT), 0xffff);
     }
     let mut slots = Vec::new();
-    for (index, piece) in units.chunks_exact(UNITS_PER_SLOT).enumerate().rev() {
+    for (index, piece) in units.as_chunks::<UNITS_PER_SLOT>().0.iter().enumerate().rev() {
         let mut slot = [0; SLOT_BYTES];
         slot[0] = (index + 1) as u8 | if slots.is_empty() { LAST_PIECE } else { 0 };
         slot[11] = ATTRIBUTE_LONG_NAME;

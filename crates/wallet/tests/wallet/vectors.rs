@@ -62,7 +62,7 @@ fn check_signatures(file: &str) {
     assert!(file.signatures.len() >= 20);
     for Signed { secret: key, public, address, text, digest: hash, signature } in file.signatures {
         let key = secret(&key);
-        assert_eq!(key.public_key().to_string(), format!("04{}", &hex_tail(&public, 128)));
+        assert_eq!(key.public_key().to_string(), format!("04{}", hex_tail(&public, 128)));
         assert_eq!(public.parse::<PublicKey>().unwrap(), key.public_key());
         assert_eq!(key.public_key().address().to_string(), address);
         assert_eq!(digest(&text).as_slice(), bytes(&hash), "{text:?}");

@@ -26,7 +26,9 @@ impl Visitor {
         let mut roots = RootCertStore::empty();
         roots.add(certificate).or_fail();
         Self {
-            config: Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()),
+            config: Arc::new(
+                orama_config::trust::client().with_root_certificates(roots).with_no_client_auth(),
+            ),
             addresses,
         }
     }

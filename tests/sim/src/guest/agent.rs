@@ -94,7 +94,7 @@ fn run(screen: &Arc<Screen>) -> Result<End, Failure> {
     std::fs::create_dir(wiring::RUN)?;
     let image = image::read_in(slot)?;
     screen.line(&format!("agent {} is PID 1, slot {slot}", image.version));
-    rustls::crypto::ring::default_provider().install_default().map_err(|_| "a TLS provider is installed")?;
+    orama_config::trust::provider().install_default().map_err(|_| "a TLS provider is installed")?;
     let settings = Settings::of_image(orama_config::load(Path::new(orama_config::PATH))?);
     let platform = Simulated { image, disk, root, boot_id };
     actix_rt::System::new().block_on(wiring::run_on(&platform, settings, Arc::clone(screen)))

@@ -95,7 +95,7 @@ impl Operator {
     async fn write_for_ever(self) {
         let (sim, trace) = (self.world.sim(), self.world.trace());
         let mut last = None;
-        for item in 1.. {
+        for item in 1..=u64::MAX {
             sim.sleep(PACE).await;
             let members = self.members();
             let Some(from) = members.get(item as usize % members.len().max(1)) else { continue };

@@ -229,7 +229,6 @@ impl Cluster {
         }
     }
 
-    #[expect(clippy::result_large_err, reason = "the client returns this type")]
     fn report(&self, own: &str) -> Result<Report, Replica> {
         let node = &self.nodes[own];
         match (self.is_gone(own), node.is_up && self.runs_here(own), self.supports_epochs) {

@@ -315,9 +315,7 @@ fn self_signed(name: &str) -> Option<Arc<CertifiedKey>> {
         "made a certificate for browsers"
     );
     let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-    CertifiedKey::from_der(vec![certificate], key, &rustls::crypto::ring::default_provider())
-        .ok()
-        .map(Arc::new)
+    CertifiedKey::from_der(vec![certificate], key, &orama_config::trust::provider()).ok().map(Arc::new)
 }
 
 impl Public {
@@ -347,7 +345,7 @@ impl Public {
         let valid = validity(first).ok_or(PublicCertificateError::Certificate)?;
         let key = PrivateKeyDer::from_pem_slice(key.expose().as_bytes())
             .map_err(|_| PublicCertificateError::Key)?;
-        let provider = rustls::crypto::ring::default_provider();
+        let provider = orama_config::trust::provider();
         let key = CertifiedKey::from_der(chain, key, &provider).map_err(PublicCertificateError::Pair)?;
         Ok(Self { name: called, key: Arc::new(key), valid, subscription })
     }

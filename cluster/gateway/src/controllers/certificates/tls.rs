@@ -67,7 +67,7 @@ pub fn load(config: &Config) -> Result<Tls, TlsError> {
     // Not the file, in which the key may stand as well.
     let pem = pem(first);
     let key = private_key(&key)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(orama_config::trust::provider());
     let own = CertifiedKey::from_der(chain, key.clone_key(), &provider).map_err(TlsError::Unusable)?;
     let certificates = Certificates::new(own, &key).map(Arc::new);
     let certificates = certificates.ok_or_else(|| unreadable("its key seals nothing".into()))?;

@@ -13,6 +13,7 @@ use actix_web::dev::RequestHead;
 use actix_web::http::header::{CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING};
 use actix_web::http::{StatusCode, Uri};
 use actix_web::{HttpResponse, web};
+use awc::error::ConnectError::Disconnected;
 use awc::error::SendRequestError;
 use orama_protocol::gateway::DEGRADED_HEADER;
 use rustls::pki_types::CertificateDer;
@@ -76,7 +77,7 @@ impl Relay {
         let host = if has_name { NAME.to_owned() } else { leader.to_string() };
         let mut roots = rustls::RootCertStore::empty();
         roots.add(certificate).ok()?;
-        let tls = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let tls = orama_config::trust::client().with_root_certificates(roots).with_no_client_auth();
         let connector = awc::Connector::new().connector(connected).rustls_0_23(Arc::new(tls));
         let client = awc::Client::builder().connector(connector.handshake_timeout(PROBE_LIMIT));
         let client = client.timeout(RESPONSE_LIMIT).disable_redirects().finish();
@@ -97,6 +98,10 @@ impl Relay {
         };
         let response = match sent {
             Ok(response) => response,
+            // awc reports it as a failure to connect when the leader closes the connection after it has read the request.
+            Err(error @ SendRequestError::Connect(Disconnected)) if !head.method.is_safe() => {
+                return Some(Err(error));
+            }
             Err(SendRequestError::Connect(_)) => return None,
             Err(error) => return Some(Err(error)),
         };
@@ -112,5 +117,49 @@ impl Relay {
             relayed.append_header(header);
         }
         Some(Ok(relayed.streaming(response)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, SocketAddr};
+
+    use actix_web::http::Method;
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+
+    use super::*;
+
+    /// The leader closes its first connection after reading the request, and responds on its second.
+    async fn relay_to_a_leader_that_closes(method: Method) -> Result<HttpResponse, SendRequestError> {
+        let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
+        let tls = rustls::ServerConfig::builder_with_provider(orama_config::trust::provider().into());
+        let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let tls = tls.with_single_cert(vec![made.cert.der().clone()], made.signing_key.into()).unwrap();
+        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls));
+        let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let own = SocketAddrV4::new(Ipv4Addr::LOCALHOST, listener.local_addr().unwrap().port());
+        actix_web::rt::spawn(async move {
+            for response in ["", "HTTP/1.1 204 No Content\r\n\r\n"] {
+                let stream = acceptor.accept(listener.accept().await.unwrap().0).await.unwrap();
+                let mut lines = BufReader::new(stream).lines();
+                while !lines.next_line().await.unwrap().unwrap().is_empty() {}
+                lines.get_mut().write_all(response.as_bytes()).await.unwrap();
+                lines.get_mut().shutdown().await.unwrap();
+            }
+        });
+        let (_role, role) = watch::channel(Role::Leading);
+        let mut head = RequestHead::default();
+        (head.method, head.peer_addr) = (method, Some(SocketAddr::V4(own)));
+        let relay = Relay { role, own, certificate: made.cert.pem() };
+        relay.send(&head, web::Bytes::new(), Instant::now() + RESPONSE_LIMIT).await.unwrap()
+    }
+
+    #[actix_web::test]
+    async fn only_a_request_that_changes_nothing_is_repeated_after_the_leader_has_read_it() {
+        assert!(relay_to_a_leader_that_closes(Method::POST).await.is_err());
+        assert_eq!(
+            relay_to_a_leader_that_closes(Method::GET).await.unwrap().status(),
+            StatusCode::NO_CONTENT
+        );
     }
 }

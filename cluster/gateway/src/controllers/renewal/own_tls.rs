@@ -24,8 +24,7 @@ pub async fn read(mut stream: TcpStream, name: &str, needs_proxy_header: bool) -
     if needs_proxy_header {
         stream.write_all(b"PROXY UNKNOWN\r\n").await.ok()?;
     }
-    let (reader, provider) =
-        (Arc::new(Reader::default()), Arc::new(rustls::crypto::ring::default_provider()));
+    let (reader, provider) = (Arc::new(Reader::default()), Arc::new(orama_config::trust::provider()));
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().ok()?;
     let config = config.dangerous().with_custom_certificate_verifier(reader.clone()).with_no_client_auth();
     let handshake = TlsConnector::from(Arc::new(config)).connect(name.to_owned().try_into().ok()?, stream);
@@ -67,6 +66,6 @@ impl ServerCertVerifier for Reader {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
+        orama_config::trust::provider().signature_verification_algorithms.supported_schemes()
     }
 }

@@ -55,12 +55,11 @@ impl<F: Future + 'static> hyper::rt::Executor<F> for ThisThread {
 
 impl Proxy {
     pub fn new(services: Arc<Services>, visitors: Arc<Visitors>, certificates: Arc<Certificates>) -> Self {
-        let mut config =
-            ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .expect("ring has cipher suites for the default versions")
-                .with_no_client_auth()
-                .with_cert_resolver(Arc::new(ForServices(certificates)));
+        let mut config = ServerConfig::builder_with_provider(Arc::new(orama_config::trust::provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring has cipher suites for the default versions")
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::new(ForServices(certificates)));
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         config.send_tls13_tickets = 1;
         // Without randomness for a key, sessions are resumed from a small cache instead.

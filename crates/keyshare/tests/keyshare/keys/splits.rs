@@ -189,7 +189,7 @@ proptest! {
         for (x, share) in (1..=threshold.n()).zip(&shares) {
             prop_assert_eq!(share.x(), x);
             for (place, byte) in bytes.iter().enumerate() {
-                let rows = coefficients.chunks_exact(KEY_BYTES).rev();
+                let rows = coefficients.as_chunks::<KEY_BYTES>().0.iter().rev();
                 let expected = rows.fold(0, |value, row| schoolbook(value ^ row[place], x)) ^ byte;
                 prop_assert_eq!(share.bytes()[place], expected);
             }
