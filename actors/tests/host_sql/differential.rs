@@ -49,6 +49,7 @@ pub async fn run(network: u8, seed: u64, statements: u64) {
     };
     run.step("schema").await;
     assert_eq!(run.errors, 0, "the schema is invalid");
+    run.check_parameter_names().await;
     for round in 1..=statements.div_ceil(ROUND_STATEMENTS) {
         while run.oracle.statements < round * ROUND_STATEMENTS {
             run.step("request").await;
@@ -68,6 +69,17 @@ pub async fn run(network: u8, seed: u64, statements: u64) {
 impl Run {
     fn any_node(&mut self) -> u8 {
         ALL[self.grammar.below(ALL.len())]
+    }
+
+    /// Every release must agree on what a letter is. The last two came after Unicode 15, which Go 1.26 has.
+    async fn check_parameter_names(&self) {
+        for (name, is_letter) in [('é', true), ('\u{1c88}', true), ('\u{1c89}', false), ('\u{323b0}', false)]
+        {
+            let request =
+                Request::parse(&format!("execute @@ DELETE FROM t2 WHERE 0 AND :{name} <- <\"{name}\": 1>"));
+            let results = self.nodes.send(ALL[0], &request).await;
+            assert_eq!(results[0].get("error").is_none(), is_letter, "{name}: {results:?}");
+        }
     }
 
     async fn step(&mut self, rule: &str) {
