@@ -47,8 +47,9 @@ pub fn list(gateway: &Gateway, directory: &Value) {
 
 /// Gives the listed service a certificate, and returns that and its key.
 pub async fn install(gateway: &Gateway) -> [String; 2] {
-    let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
-    let [certificate, key] = [made.cert.pem(), made.signing_key.serialize_pem()];
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let made = rcgen::CertificateParams::new([NAME.to_owned()]).unwrap().self_signed(&key).unwrap();
+    let [certificate, key] = [made.pem(), key.serialize_pem()];
     let given = json!({ "name": NAME, "certificate": certificate, "key": key });
     let (status, body) = gateway.post("/v1/cluster/public-certificate", given).await;
     assert_eq!(status, 200, "{body}");

@@ -14,7 +14,7 @@ use instant_acme::{
 };
 use orama_protocol::Redacted;
 use orama_protocol::gateway::{AcmeRequest, GivenCertificate, PublicCertificate};
-use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair};
+use rcgen::{CertificateParams, CustomExtension, DistinguishedName};
 use rustls::pki_types::{Der, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
@@ -186,7 +186,7 @@ async fn issue(
     let mut order = account.new_order(&new).await?;
     prove(&mut order, &name, certificates).await?;
 
-    let key = KeyPair::generate()?;
+    let key = super::new_key()?;
     let mut wanted = CertificateParams::new([name.clone()])?;
     wanted.distinguished_name = DistinguishedName::new();
     order.finalize_csr(wanted.serialize_request(&key)?.der()).await?;
@@ -221,7 +221,7 @@ async fn prove(order: &mut Order, name: &str, certificates: &Certificates) -> Re
 }
 
 fn proof(name: &str, digest: &[u8]) -> Result<CertifiedKey, AcmeError> {
-    let key = KeyPair::generate()?;
+    let key = super::new_key()?;
     let mut params = CertificateParams::new([name.to_owned()])?;
     params.custom_extensions.push(CustomExtension::new_acme_identifier(digest));
     let certificate = params.self_signed(&key)?;

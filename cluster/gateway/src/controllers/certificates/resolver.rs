@@ -307,14 +307,14 @@ fn for_browsers() -> Option<Arc<CertifiedKey>> {
 }
 
 fn self_signed(name: &str) -> Option<Arc<CertifiedKey>> {
-    let made = rcgen::generate_simple_self_signed([name.to_owned()]).ok()?;
-    let certificate = made.cert.der().clone();
+    let (key, wanted) = (super::new_key().ok()?, rcgen::CertificateParams::new([name.to_owned()]).ok()?);
+    let certificate = wanted.self_signed(&key).ok()?.der().clone();
     tracing::info!(
         name,
         sha256 = base16ct::lower::encode_string(&Sha256::digest(&certificate)),
         "made a certificate for browsers"
     );
-    let key = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
     CertifiedKey::from_der(vec![certificate], key, &orama_config::trust::provider()).ok().map(Arc::new)
 }
 

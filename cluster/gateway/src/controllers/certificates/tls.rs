@@ -108,7 +108,7 @@ fn self_signed(config: &Config) -> Result<(PathBuf, PathBuf), TlsError> {
     let folder: &Path = config.data_folder();
     let (certificate, key) = (folder.join(CERTIFICATE), folder.join(KEY));
     if !certificate.exists() {
-        let pair = rcgen::KeyPair::generate().map_err(TlsError::Generate)?;
+        let pair = super::new_key().map_err(TlsError::Generate)?;
         let mut params = rcgen::CertificateParams::new(names(config)).map_err(TlsError::Generate)?;
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(rcgen::DnType::CommonName, "orama-gateway");
