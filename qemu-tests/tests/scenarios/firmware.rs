@@ -119,7 +119,8 @@ impl Screen {
         // Each character is followed by its colour.
         let text: Vec<u8> =
             std::fs::read(file)?.into_iter().step_by(2).map(|byte| byte.clamp(b' ', b'~')).collect();
-        let mut lines: Vec<_> = text.chunks_exact(80).map(String::from_utf8_lossy).collect();
+        let mut lines: Vec<_> =
+            text.as_chunks::<80>().0.iter().map(|line| String::from_utf8_lossy(line)).collect();
         while lines.pop_if(|line| line.trim().is_empty()).is_some() {}
         // The cursor has the last line.
         Ok(lines[lines.len().saturating_sub(24)..].join("\n"))
