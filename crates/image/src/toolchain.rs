@@ -63,8 +63,8 @@ fn c_flags(sysroot: &Path) -> [String; 5] {
 }
 
 /// As both Go and the crate cc split them.
-fn quoted(flags: [String; 5]) -> String {
-    flags.map(|flag| format!("'{flag}'")).join(" ")
+fn quoted(flags: impl IntoIterator<Item = String>) -> String {
+    Vec::from_iter(flags.into_iter().map(|flag| format!("'{flag}'"))).join(" ")
 }
 
 /// The value of CC for Go.
@@ -94,9 +94,11 @@ pub fn cargo_variables(
     ];
     flags.extend(c_flags(sysroot).map(|flag| format!("-Clink-arg={flag}")));
     let c_paths = format!("'-ffile-prefix-map={home}=/cargo' '-ffile-prefix-map={target}=/target'");
+    // `-B` would also bring GCC 12's headers for intrinsics, which GCC 16 cannot compile. Only the linker needs it.
+    let compiling = c_flags(sysroot).into_iter().filter(|flag| !flag.starts_with("-B"));
     Ok([
         ("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")),
-        ("CFLAGS", format!("{} {c_paths}", quoted(c_flags(sysroot)))),
+        ("CFLAGS", format!("{} {c_paths}", quoted(compiling))),
         ("CC_SHELL_ESCAPED_FLAGS", "1".into()),
         // A builder's own setting would change the programs.
         ("CARGO_INCREMENTAL", "0".into()),
