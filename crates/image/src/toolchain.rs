@@ -94,7 +94,8 @@ pub fn cargo_variables(
     ];
     flags.extend(c_flags(sysroot).map(|flag| format!("-Clink-arg={flag}")));
     let c_paths = format!("'-ffile-prefix-map={home}=/cargo' '-ffile-prefix-map={target}=/target'");
-    // `-B` would also bring GCC 12's headers for intrinsics, which GCC 16 cannot compile. Only the linker needs it.
+    // The `-B` flags name the locked GCC 12's folders, and only linking needs them. When compiling, they would also
+    // select its headers, such as immintrin.h, which GCC 16 refuses.
     let compiling = c_flags(sysroot).into_iter().filter(|flag| !flag.starts_with("-B"));
     Ok([
         ("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f")),

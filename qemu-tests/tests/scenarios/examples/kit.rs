@@ -196,7 +196,7 @@ pub fn kill_newest(network: &Namespace, uid: u32) {
     let all = fs::read_dir("/proc").or_fail().flatten().filter_map(|entry| started(entry.path()));
     let mut newest_first =
         std::collections::BTreeSet::from_iter(all).into_iter().rev().map(|(_, pid)| Pid::from_raw(pid));
-    // The backend of a client that has just left may end between the listing and the signal.
+    // A process may end after it was listed, as PostgreSQL's does when its client leaves. The next newest is killed then.
     let pid = newest_first.find(|pid| kill(*pid, Signal::SIGKILL).is_ok()).expect("a process of the service");
     orama_testing::wait::blocking::until("its parent reaps it", || kill(pid, None).is_err());
 }
