@@ -164,7 +164,8 @@ fn accept(
         why: why.to_string(),
     };
     let text = &configuration.wireguard_address;
-    let address: Ipv4Net = text.parse().map_err(|error| wrong("wireguard_address", text, &error))?;
+    let address: Ipv4Net =
+        orama_protocol::with_prefix(text).map_err(|error| wrong("wireguard_address", text, &error))?;
     let overlay = expected.overlay;
     let inside = |ip: Ipv4Addr| overlay.contains(&ip) && ip != overlay.network();
     if !inside(address.addr()) || address.prefix_len() < overlay.prefix_len() {

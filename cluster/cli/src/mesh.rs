@@ -53,6 +53,7 @@ pub struct ServeArgs {
     key_file: Option<PathBuf>,
     /// Address of the interface, such as 10.0.0.1/24. Repeatable; the first is the source address.
     #[arg(long, value_name = "IP/PREFIX", required_unless_present = "config")]
+    #[arg(value_parser = orama_protocol::with_prefix::<Ipv4Net>)]
     address: Vec<Ipv4Net>,
     /// UDP port [default: 51820].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]

@@ -47,8 +47,8 @@ impl FromStr for Network {
     type Err = NetworkError;
 
     fn from_str(text: &str) -> Result<Self, NetworkError> {
-        let network =
-            orama_config::network::with_prefix(text).map_err(|_| NetworkError::Malformed(text.to_owned()))?;
+        let network: Ipv4Net =
+            orama_protocol::with_prefix(text).map_err(|_| NetworkError::Malformed(text.to_owned()))?;
         if !(8..=30).contains(&network.prefix_len()) {
             return Err(NetworkError::Prefix(text.to_owned()));
         }

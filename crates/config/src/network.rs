@@ -117,21 +117,10 @@ pub fn mac_address(text: &str) -> Option<[u8; 6]> {
     text.split([':', '-']).map(byte).collect::<Option<Vec<u8>>>()?.try_into().ok()
 }
 
-/// Reads an address with a prefix length. Octets with leading zeros are decimal, as every release has read them.
-pub fn with_prefix(text: &str) -> Result<Ipv4Net, ipnet::AddrParseError> {
-    let octets = text.split('.').map(|mut octet| {
-        while let [b'0', b'0'..=b'9', ..] = octet.as_bytes() {
-            octet = &octet[1..];
-        }
-        octet
-    });
-    Vec::from_iter(octets).join(".").parse()
-}
-
 fn address<'de, D: Deserializer<'de>>(input: D) -> Result<Ipv4Net, D::Error> {
     let text = String::deserialize(input)?;
     let problem = |_| format!("{text:?} is not an IPv4 address with a prefix length, like 192.0.2.10/24");
-    with_prefix(&text).map_err(problem).map_err(D::Error::custom)
+    orama_protocol::with_prefix(&text).map_err(problem).map_err(D::Error::custom)
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ impl PeerConfig {
         let mut seen = HashSet::new();
         let mut allowed_ips = Vec::with_capacity(peer.allowed_ips.len());
         for (index, text) in peer.allowed_ips.iter().enumerate() {
-            let ip: Ipv4Net = text.parse().map_err(|_| PeerRefused::Prefix(index))?;
+            let ip: Ipv4Net = orama_protocol::with_prefix(text).map_err(|_| PeerRefused::Prefix(index))?;
             if ip.prefix_len() != 32 {
                 return Err(PeerRefused::NotHost { index, ip });
             }

@@ -79,6 +79,18 @@ pub fn node_id(wg_ip: std::net::Ipv4Addr) -> String {
     format!("node-{wg_ip}")
 }
 
+/// Reads an address with a prefix length, as a type of the crate ipnet. That crate refuses octets with leading zeros,
+/// which every release has read as decimal.
+pub fn with_prefix<Network: std::str::FromStr>(text: &str) -> Result<Network, Network::Err> {
+    let octets = text.split('.').map(|mut octet| {
+        while let [b'0', b'0'..=b'9', ..] = octet.as_bytes() {
+            octet = &octet[1..];
+        }
+        octet
+    });
+    Vec::from_iter(octets).join(".").parse()
+}
+
 /// `{"error": "..."}`: a failed request without its code. Servers send [`errors::ErrorResponse`].
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ErrorBody {

@@ -106,7 +106,10 @@ impl Proxy {
 fn is_exempt(host: &str, list: &str) -> bool {
     let host = host.trim_end_matches('.').to_ascii_lowercase();
     let covers = |entry: &str| match host.parse::<IpAddr>() {
-        Ok(ip) => entry.parse() == Ok(ip) || entry.parse::<IpNet>().is_ok_and(|range| range.contains(&ip)),
+        Ok(ip) => {
+            entry.parse() == Ok(ip)
+                || orama_protocol::with_prefix::<IpNet>(entry).is_ok_and(|range| range.contains(&ip))
+        }
         Err(_) => {
             let domain = entry.trim_matches('.').to_ascii_lowercase();
             host.strip_suffix(&domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
@@ -167,6 +170,7 @@ mod tests {
             ("example.com", ",.", false),
             ("192.0.2.7", "192.0.2.0/24", true),
             ("192.0.2.7", "2.7,192.0.3.0/24", false),
+            ("192.0.2.7", "192.000.002.000/24", true),
             ("::1", "localhost 0::1", true),
         ] {
             assert_eq!(is_exempt(host, list), exempt, "{host} in {list}");

@@ -11,7 +11,7 @@ use nix::sys::signalfd::SignalFd;
 use nix::unistd::Pid;
 use orama_mesh::control::{Server, ServerConfig};
 use orama_mesh::{Backend, Interface, InterfaceStatus, UpError, Upkeep, WgConfig};
-use orama_protocol::WIREGUARD_PORT;
+use orama_protocol::{WIREGUARD_PORT, with_prefix};
 use serde::Deserialize;
 
 use super::{ServeArgs, key_file};
@@ -74,7 +74,7 @@ fn settings(args: ServeArgs) -> Result<Settings, Failure> {
     };
     let mut addresses = Vec::new();
     for text in &file.addresses {
-        let address = text.parse().map_err(|error| {
+        let address = with_prefix(text).map_err(|error| {
             Failure::new(Exit::Usage, format!("cannot parse address {text:?}: {error}"))
                 .next("write it as 10.0.0.1/24")
         })?;

@@ -29,6 +29,7 @@ pub struct GenesisArgs {
     pub genesis: bool,
     /// Mesh address of the node.
     #[arg(long, value_name = "IP/PREFIX", default_value = "10.0.0.1/24", requires = "genesis")]
+    #[arg(value_parser = orama_protocol::with_prefix::<Ipv4Net>)]
     address: Ipv4Net,
     /// Mesh address of this machine [default: the last one in the node's network].
     #[arg(long, value_name = "IP", requires = "genesis")]

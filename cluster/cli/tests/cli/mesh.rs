@@ -77,3 +77,18 @@ fn settings_of_serve_are_checked_before_anything_is_made() {
     assert!(ran.code == 2 && ran.err.contains("--address"), "{ran:?}");
     assert!(!orama.folder.path().join("k").exists(), "no key was made for nothing");
 }
+
+#[test]
+fn addresses_may_have_leading_zeros() {
+    let orama = Orama::new();
+    // Each run also has a later, bad word, which the error names only if the address before it was read.
+    orama.file("wg.toml", "control = 'c'\nkey_file = 'k'\naddresses = ['010.0.0.001/24', 'later']\n");
+    for words in [
+        "mesh serve --config wg.toml",
+        "mesh serve --address 010.0.0.001/24 --listen-port later",
+        "node enroll --genesis --address 010.0.0.001/24 --tunnel later",
+    ] {
+        let ran = orama.run(&Vec::from_iter(words.split(' ')), "");
+        assert!(ran.code == 2 && ran.err.contains("later") && !ran.err.contains("010."), "{ran:?}");
+    }
+}

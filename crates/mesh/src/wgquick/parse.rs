@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use super::{ADDRESSES_MAX, PEERS_MAX, PeerConfig, TEXT_LIMIT_BYTES, WgConfig, contested};
 use crate::{KeyError, PrivateKey, PublicKey};
 use ipnet::Ipv4Net;
+use orama_protocol::with_prefix;
 
 /// Characters of a refused name that an error repeats.
 const QUOTE_CHARS: usize = 32;
@@ -215,7 +216,7 @@ fn prefixes(name: &'static str, value: &str) -> Result<Vec<Ipv4Net>, Kind> {
         // A bare address is a /32, as for `wg`.
         let address = item.parse::<Ipv4Addr>().map(Ipv4Net::from).ok();
         let prefix =
-            item.parse().ok().or(address).ok_or_else(|| Kind::Prefix { name, value: quote(item) })?;
+            with_prefix(item).ok().or(address).ok_or_else(|| Kind::Prefix { name, value: quote(item) })?;
         if list.contains(&prefix) {
             return Err(Kind::Repeated { name, value: prefix });
         }

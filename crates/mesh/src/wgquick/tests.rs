@@ -47,6 +47,12 @@ fn a_private_key_is_optional() {
 }
 
 #[test]
+fn leading_zeros_change_no_address() {
+    let addresses = |text| parse(&format!("[Interface]\nAddress = {text}\n")).unwrap().addresses;
+    assert_eq!(addresses("010.000.0.012/24"), addresses("10.0.0.12/24"));
+}
+
+#[test]
 fn errors_name_line_and_key() {
     let peer = format!("[Interface]\n[Peer]\nPublicKey = {PEER_A}\n");
     for (text, expected) in [
