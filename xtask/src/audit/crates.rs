@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde::Deserialize;
-use xtask::workspace::Workspace;
+use xtask::workspace::{Workspace, cargo};
 
 use super::{Findings, cannot, output, pinned, read_toml};
 
@@ -70,9 +70,11 @@ pub(super) fn scan(workspace: &Workspace, database: &str, scratch: &Path) -> Res
     fs::write(&path, config.to_string()).map_err(cannot("write", &path))?;
 
     let program = pinned::CARGO_DENY.ensure(workspace)?;
+    // Only `--offline` keeps cargo-deny from replacing the clone, and then it downloads no crates either.
+    output(cargo().current_dir(&workspace.root).args(["fetch", "--locked"]))?;
     let mut deny = Command::new(&program);
     deny.current_dir(&workspace.root).args(["--workspace", "--all-features", "--locked", "--format=json"]);
-    deny.args(["check", "--disable-fetch", "--config"]).arg(path);
+    deny.args(["--offline", "--config"]).arg(path).arg("check");
     // Its exit code is the same for a finding and for a failure.
     findings(&String::from_utf8_lossy(&deny.output().map_err(cannot("start", &program))?.stderr))
 }
