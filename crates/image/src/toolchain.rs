@@ -49,7 +49,7 @@ pub fn compare(rust: &str, go: Option<&str>) -> Result<(), ToolchainError> {
     }
 }
 
-/// For gcc, with the unpacked `Part::Link`. Its own folders would come before those of the sysroot, hence `-B`. Only the
+/// For gcc, with the unpacked `Part::Link`. Its own folders would come before those of the sysroot, hence `-B`. The
 /// kernel's headers, whose constants never change, are this machine's.
 fn c_flags(sysroot: &Path) -> [String; 5] {
     let sysroot = sysroot.display();
