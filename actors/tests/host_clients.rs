@@ -1,4 +1,4 @@
-//! Runs `redis-cli`, the `ipfs` CLI and curl against Olric, kubo and ipfs-cluster under their enforced
+//! Runs `redis-cli`, the `ipfs` CLI and curl against Olric, kubo, ipfs-cluster and rqlite under their enforced
 //! profiles, in a network namespace without a route.
 
 #[allow(dead_code, reason = "host_heavy_use uses the rest")]
@@ -15,7 +15,7 @@ mod session;
 use std::fs;
 use std::process::Command;
 
-use service::{ADDRESS, Service, at, built};
+use service::{ADDRESS, Service, at, built, secret_of};
 
 /// Returns the amount of test data, from which the `service` module derives the disk quotas.
 fn megabytes() -> u64 {
@@ -26,7 +26,7 @@ fn megabytes() -> u64 {
 fn documented_commands_work_in_the_sandbox() {
     let (ipfs, folder) = (built("ipfs"), tempfile::tempdir().unwrap());
     // Build these before isolating the network, which compiling may need.
-    drop(["olric", "ipfs-cluster"].map(built));
+    drop(["olric", "ipfs-cluster", "rqlite"].map(built));
     orama_testing::isolate_network();
 
     let olric = Service::start("olric");
@@ -56,4 +56,10 @@ fn documented_commands_work_in_the_sandbox() {
     cluster.wait("a peer to pin on", || metrics().contains("\"valid\":true"));
     cluster.step("curl", || session::run(include_str!("host_clients/ipfs-cluster.txt"), client));
     kubo.step("serving ipfs-cluster", || ());
+
+    let rqlite = Service::start("rqlite");
+    fs::write(path("large.json"), format!(r#"[["INSERT INTO t VALUES (?)", "{}"]]"#, "x".repeat(3_000_000)))
+        .unwrap();
+    let script = include_str!("host_clients/rqlite.txt").replace("$PASSWORD", &secret_of("rqlite"));
+    rqlite.step("curl", || session::run(&script, client));
 }
