@@ -22,7 +22,12 @@ pub struct UnsealArgs {
 
 pub fn run(args: &UnsealArgs, output: &Output) -> Result<(), Failure> {
     let failed = |error| Failure::because(Exit::Failed, &error);
-    let volume = LuksVolume::new(&args.header, PathBuf::new());
+    // The volume runs cryptsetup in the root folder.
+    let header = std::path::absolute(&args.header).map_err(|error| {
+        Failure::new(Exit::Failed, format!("cannot find {}: {error}", args.header.display()))
+            .next("give its absolute path")
+    })?;
+    let volume = LuksVolume::new(header, PathBuf::new());
     let sealed = volume.state_key_for_owner().map_err(failed)?;
     let wallet = Wallet::find(&args.wallet)?;
     let file = args.recovery.as_deref().map(crate::node_file::read_path).transpose()?;

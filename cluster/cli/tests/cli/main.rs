@@ -34,5 +34,6 @@ mod service;
 mod support;
 mod tls;
 mod trust_disk;
+mod unseal;
 mod update;
 mod wallets;
