@@ -118,7 +118,8 @@ fn as_owner(scenario: &Scenario, arguments: &[&str]) {
     let wallet = Keystore::write(&SecretKey::from_bytes(&[0x11; 32]).or_fail(), b"secret", Cost::Cheap);
     std::fs::write(&keystore, wallet.or_fail()).and_then(|()| std::fs::write(&password, "secret")).or_fail();
     let files = ["--keystore", &keystore, "--password-file", &password];
-    scenario.operator.show(&[arguments, &files].concat()).or_fail();
+    let output = scenario.operator.run(&[arguments, &files].concat()).or_fail();
+    assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 /// The program takes the place of all in this folder of the boot partition.
