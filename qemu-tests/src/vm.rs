@@ -439,7 +439,8 @@ impl Machine {
         let is_hidden =
             matches!(&self.start, Start::Kernel { command_line, .. } if command_line.contains(HIDE_CX16));
         let cx16 = if is_hidden { "on" } else { "off" };
-        // Its VAES gives wrong results for every second block, so no other machine could decrypt what a node encrypts.
+        // QEMU 7.2 also emulates the vector AES instructions (VAES) wrongly. If a node used them, no other machine could
+        // decrypt what it encrypts.
         command.arg("-cpu").arg(format!("{},cx16={cx16},vaes=off", self.devices.processor));
         command.args(["-smp", "1", "-m", &self.memory_mib.to_string()]);
         self.clock.configure(&mut command)?;

@@ -49,8 +49,9 @@ pub fn compare(rust: &str, go: Option<&str>) -> Result<(), ToolchainError> {
     }
 }
 
-/// For gcc, with the unpacked `Part::Link`. Its own folders would come before those of the sysroot, hence `-B`. The
-/// kernel's headers, whose constants never change, are this machine's.
+/// Returns the flags that make gcc use the locked C library in `sysroot`, the unpacked `Part::Link`. Without `-B`, gcc
+/// would search its own library folders first. `-idirafter` takes the kernel's headers from this machine, which is safe
+/// because their constants never change.
 fn c_flags(sysroot: &Path) -> [String; 5] {
     let sysroot = sysroot.display();
     [

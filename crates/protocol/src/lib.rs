@@ -79,8 +79,8 @@ pub fn node_id(wg_ip: std::net::Ipv4Addr) -> String {
     format!("node-{wg_ip}")
 }
 
-/// Reads an address with a prefix length, as a type of the crate ipnet. That crate refuses octets with leading zeros,
-/// which every release has read as decimal.
+/// Parses an address with a prefix length into `Ipv4Net` or `IpNet`. The crate ipnet refuses leading zeros, but our
+/// releases accept them, so this function removes them first: `010.0.0.1/24` means `10.0.0.1/24`.
 pub fn with_prefix<Network: std::str::FromStr>(text: &str) -> Result<Network, Network::Err> {
     let octets = text.split('.').map(|mut octet| {
         while let [b'0', b'0'..=b'9', ..] = octet.as_bytes() {

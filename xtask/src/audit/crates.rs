@@ -70,7 +70,8 @@ pub(super) fn scan(workspace: &Workspace, database: &str, scratch: &Path) -> Res
     fs::write(&path, config.to_string()).map_err(cannot("write", &path))?;
 
     let program = pinned::CARGO_DENY.ensure(workspace)?;
-    // Only `--offline` keeps cargo-deny from replacing the clone, and then it downloads no crates either.
+    // cargo-deny needs `--offline` to leave our clone of the database alone. That flag also stops it from downloading
+    // crates, so cargo fetches them first.
     output(cargo().current_dir(&workspace.root).args(["fetch", "--locked"]))?;
     let mut deny = Command::new(&program);
     deny.current_dir(&workspace.root).args(["--workspace", "--all-features", "--locked", "--format=json"]);

@@ -22,7 +22,7 @@ pub struct UnsealArgs {
 
 pub fn run(args: &UnsealArgs, output: &Output) -> Result<(), Failure> {
     let failed = |error| Failure::because(Exit::Failed, &error);
-    // The volume runs cryptsetup in the root folder.
+    // `LuksVolume` starts cryptsetup with `/` as its working directory, where a relative path would not be found.
     let header = std::path::absolute(&args.header).map_err(|error| {
         Failure::new(Exit::Failed, format!("cannot find {}: {error}", args.header.display()))
             .next("give its absolute path")

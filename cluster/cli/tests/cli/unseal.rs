@@ -1,4 +1,5 @@
-//! `orama node unseal` on a real LUKS2 header. The scenario `secure_boot` has one that a TPM sealed.
+//! Runs `orama node unseal` on a real LUKS2 header that is not sealed. The scenario `secure_boot` tests a header
+//! that is sealed to a TPM.
 
 use std::process::Command;
 
