@@ -336,3 +336,20 @@ async fn a_member_without_stamps_gets_time_and_random_numbers_as_literals() {
         assert_eq!(rows(1, "now").await, rows(2, "now").await);
     }
 }
+
+/// Release 0.3 was compiled with a Go that does not know the letter U+1C89, so it refused such a parameter. The leader
+/// here is compiled with today's Go, and only serves to write the entries.
+#[actix_rt::test]
+async fn an_entry_of_release_0_3_fails_on_a_letter_that_it_did_not_know() {
+    let cluster = started(182, &[&OLD, &NEW]).await;
+    check(&cluster, 1, r#"execute ["CREATE TABLE t (id)"] => ok"#).await;
+    for (name, value) in [('\u{1c88}', 1), ('\u{1c89}', 2)] {
+        let named = format!(r#"["INSERT INTO t VALUES (:{name})", {{"{name}": {value}}}]"#);
+        let body = format!(r#"["INSERT INTO t VALUES (-{value})", {named}]"#);
+        call(&cluster, 1, "/db/execute?transaction", Some(&body)).await.unwrap();
+    }
+    check(&cluster, 1, r#"execute ["CREATE TABLE applied (id)"] => ok"#).await;
+    let read = async || call(&cluster, 2, "/db/query?level=none", Some(r#"["SELECT * FROM applied"]"#)).await;
+    cluster.wait("the last entry", async || read().await.filter(|text| text.contains("columns"))).await;
+    check(&cluster, 2, r#"query?level=none ["SELECT id FROM t ORDER BY id"] => [[-1],[1]]"#).await;
+}
