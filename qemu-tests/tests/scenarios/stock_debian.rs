@@ -142,9 +142,11 @@ fn process_node(guest: &Guest, release: &Release) {
 }
 
 fn host_test(guest: &Guest, test: &Path) {
-    // The tests expect the CLI where cargo has put it: above their own folder.
+    // The tests expect the CLI in the folder of cargo's profile. How far below it they are depends on cargo's version.
+    let profile = test.ancestors().find(|folder| folder.ends_with("debug")).expect("a debug build");
     let printed = guest.run(&format!(
-        "test='{}'; ln -sf /usr/local/bin/orama \"${{test%/*}}/..\"; ORAMA_TEST_PROBES=/srv \"$test\" --test-threads=1",
+        "ln -sf /usr/local/bin/orama '{}'; ORAMA_TEST_PROBES=/srv '{}' --test-threads=1",
+        profile.display(),
         test.display()
     ));
     assert!(printed.contains("test result: ok.") && !printed.contains("ok. 0 passed"), "{printed}");
