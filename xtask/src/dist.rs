@@ -27,8 +27,8 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("fish", "share/fish/vendor_completions.d/orama.fish"),
 ];
 
-/// The packages of this machine whose versions can change the archive's bytes.
-const HOST_TOOLS: &str = "binutils cryptsetup-bin dosfstools fdisk gcc-12 gzip kmod linux-libc-dev mtools qemu-utils squashfs-tools tar zlib1g libzstd1 zstd";
+/// The packages of this machine, besides the kernel's compiler, whose versions can change the archive's bytes.
+const HOST_TOOLS: &str = "binutils cryptsetup-bin dosfstools fdisk gzip kmod linux-libc-dev mtools qemu-utils squashfs-tools tar zlib1g libzstd1 zstd";
 /// As buildroot-external/board/oramaos/post-image.sh passes them, below Buildroot's output folder.
 const BUILDROOT_PARTS: [(&str, &str); 5] = [
     ("--system-root", "target"),
@@ -89,7 +89,8 @@ pub fn build(workspace: &Workspace, arguments: &Arguments) -> Result<PathBuf, Di
     crate::setup::ensure_needs(&[crate::setup::Need::Kernel]).map_err(not_started)?;
     let tools = create(&out.join(TOOLS))?;
     let same_file = tools.try_clone().map_err(failed(&out.join(TOOLS)))?;
-    run(Command::new("dpkg-query").arg("--show").args(HOST_TOOLS.split(' ')).stdout(tools))?;
+    let compiler = kernel::compiler_package().map_err(not_started)?;
+    run(Command::new("dpkg-query").arg("--show").arg(compiler).args(HOST_TOOLS.split(' ')).stdout(tools))?;
     // Debian's GCC compiles only the kernel if PATH has another.
     run(Command::new("cc").arg("--version").env("LC_ALL", "C").stdout(same_file))?;
     let debian = locked_packages(workspace, arguments.inputs.as_deref())?;

@@ -9,12 +9,12 @@ use std::process::Command;
 use crate::debian::{Debian, Package, Part};
 use crate::images;
 use crate::setup::{self, Need};
-use crate::tool::{run, run_visibly, tool};
+use crate::tool::{ToolError, run, run_visibly, tool};
 use crate::workspace::Workspace;
 
 const CONFIGURATION: &str = "buildroot-external/board/oramaos/linux.config";
-/// The packages of this machine whose versions can change the kernel's bytes.
-const TOOLS: [&str; 3] = ["binutils", "gcc-12", "zstd"];
+/// The packages of this machine, besides the compiler's, whose versions can change the kernel's bytes.
+const TOOLS: [&str; 2] = ["binutils", "zstd"];
 const VARIABLES: [&str; 6] = [
     "ARCH=x86_64",
     "KBUILD_BUILD_USER=orama",
@@ -46,6 +46,11 @@ pub fn was_built(workspace: &Workspace) -> bool {
     folders.into_iter().flatten().flatten().any(|folder| folder.path().join("bzImage").is_file())
 }
 
+/// The package of the distribution's own GCC, such as `gcc-12`. It compiles the kernel even if `PATH` has another GCC.
+pub(crate) fn compiler_package() -> Result<String, ToolError> {
+    Ok(format!("gcc-{}", run(tool("/usr/bin/gcc").arg("-dumpversion"))?.trim()))
+}
+
 fn cached(workspace: &Workspace) -> Result<Kernel, Box<dyn std::error::Error + Send + Sync>> {
     setup::ensure_needs(&[Need::Kernel])?;
     let (debian, cache) =
@@ -56,7 +61,7 @@ fn cached(workspace: &Workspace) -> Result<Kernel, Box<dyn std::error::Error + S
         debian.locked.iter().map(|entry| &entry.package).find(is_source).ok_or("the lock has no source")?;
     let listed = format!("{} {} {} {}\n", source.name, source.version, source.source, source.sha256);
     let configuration = fs::read_to_string(workspace.root.join(CONFIGURATION))?;
-    let tools = run(tool("dpkg-query").arg("--show").args(TOOLS))?;
+    let tools = run(tool("dpkg-query").arg("--show").arg(compiler_package()?).args(TOOLS))?;
 
     fs::create_dir_all(&cache)?;
     let building = fs::File::open(&cache)?;

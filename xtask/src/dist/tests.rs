@@ -70,3 +70,16 @@ fn only_a_clone_without_untracked_files_is_committed() {
     fs::write(folder.path().join("page.md"), "").unwrap();
     assert!(!is_committed(folder.path()));
 }
+
+#[test]
+fn the_archive_gets_our_kernel_unless_the_options_name_another() {
+    let names_another =
+        |line: &str| names_another_kernel(&Vec::from_iter(line.split_whitespace().map(OsString::from)));
+    for line in ["", "--flavour cloud", "--flavour=cloud", "--version metal"] {
+        assert!(!names_another(line), "{line}");
+    }
+    for line in ["--flavour metal", "--flavour=metal", "--kernel bzImage", "--version 1.0.0 --kernel=bzImage"]
+    {
+        assert!(names_another(line), "{line}");
+    }
+}
