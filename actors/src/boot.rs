@@ -36,7 +36,6 @@ crate::shared::facts::claim_publisher!(Boot);
 pub const CLOSE_DOWN_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct Links {
     pub enroll: Link<EnrollActor>,
     pub wg: Link<WgActor>,

@@ -131,7 +131,6 @@ impl From<Links> for Inputs {
 }
 
 /// The handles for the background loops that send messages to the custody actor.
-#[non_exhaustive]
 pub struct Feed {
     pub facts: Facts,
     pub custody: Link<CustodyActor>,

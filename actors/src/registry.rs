@@ -25,7 +25,6 @@ use crate::{held, service};
 
 /// A link to each actor. The actors of the individual services are reached through `services`.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct ActorRegistry {
     pub boot: Link<BootActor>,
     pub enroll: Link<EnrollActor>,

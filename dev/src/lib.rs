@@ -30,7 +30,6 @@ pub type Failure = Box<dyn std::error::Error>;
 /// Runs a development cluster on this machine.
 #[derive(Parser)]
 #[command(name = "orama dev", bin_name = "orama dev", version)]
-#[non_exhaustive]
 pub enum AnyCommand {
     // A released enum, which cannot gain variants.
     #[command(flatten)]

@@ -21,7 +21,6 @@ pub struct Arguments {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum BumpError {
     #[error(transparent)]
     Debian(#[from] DebianError),

@@ -30,7 +30,6 @@ const VARIABLES: [&str; 6] = [
 pub struct KernelError(#[source] Box<dyn std::error::Error + Send + Sync>);
 
 /// The files for `--kernel` and `--packages` of `orama image`.
-#[non_exhaustive]
 pub struct Kernel {
     pub image: PathBuf,
     pub packages: PathBuf,

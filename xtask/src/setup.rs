@@ -29,7 +29,6 @@ pub enum For {
 
 /// A group of packages and toolchains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Need {
     Image,
     Network,

@@ -30,7 +30,6 @@ const RETURN_WAIT: Duration = Duration::from_secs(3);
 pub struct ProveWallet(pub RecoveryCopy);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ProofProblem {
     #[error(
         "cannot check the recovery file: the volume key is not available; try again when the node is running"

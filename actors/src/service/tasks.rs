@@ -56,7 +56,6 @@ impl From<&Facts> for Inputs {
 /// Starts or stops the run of an order, unless that has been done.
 #[derive(Clone, Debug, Message)]
 #[rtype(result = "()")]
-#[non_exhaustive]
 pub struct OrderTask(pub Order);
 
 impl From<Order> for OrderTask {

@@ -49,7 +49,6 @@ pub struct Kept {
 /// What the seeds say about the network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Seeded {
     pub network: Option<UplinkConfig>,
     /// Whether `network` is a private static address, and another interface uses DHCP.

@@ -115,7 +115,6 @@ pub trait Launcher: Send + Sync {
 
 /// A task, with the profile and the version that it runs in. Those may be newer than the service's.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct TaskLaunch {
     pub policy: std::sync::Arc<orama_policy::Policy>,
     pub task: orama_policy::Task,

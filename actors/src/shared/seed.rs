@@ -13,7 +13,6 @@ pub use self::ownership::Ownership;
 
 /// The seeds found at boot. A seed that is missing or unusable is empty.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Seeds {
     pub flashed: Seed,
     pub user_data: Seed,

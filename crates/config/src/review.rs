@@ -25,7 +25,6 @@ use crate::{Config, Gateway, Owner, Time, Update};
 const RELEASE_LIFETIME_HOURS: u16 = 180 * 24;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Finding {
     /// The dotted key, such as `update.url`.
     pub key: String,

@@ -37,7 +37,6 @@ pub struct Files {
 
 /// What an image says about itself that only a first profile takes over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Hints {
     /// The name under which it was saved, such as `shop:1.2`.
     pub name: Option<String>,

@@ -26,7 +26,6 @@ pub struct Store(PathBuf);
 
 /// What an image still lacks in a store.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Needs {
     /// The next call of [`Store::receive`] takes this, so that it need not look at the earlier files again.
     pub cursor: u64,

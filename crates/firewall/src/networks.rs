@@ -36,7 +36,6 @@ pub(crate) const CHAINS: [Chain; 8] =
 
 /// One of the two networks that a service can have on a node. A new version starts in the one that the old version is not in.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Side {
     #[default]
     A,
@@ -81,7 +80,6 @@ pub fn interface(uid: u32, side: Side) -> String {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Networks {
     /// This node's address in the mesh, which is a /24 network.
     pub own: Ipv4Addr,
@@ -92,7 +90,6 @@ pub struct Networks {
 
 /// One side of a service that runs on this node. Of two, the first gets the connections to its public ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Instance {
     uid: u32,
     side: Side,

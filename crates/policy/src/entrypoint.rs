@@ -11,7 +11,6 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 
 /// An image's manifest stores these fields in this order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Entrypoint {
     /// The words of `ENTRYPOINT`.
     pub program: Vec<String>,

@@ -27,7 +27,6 @@ pub(crate) struct RawJob {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Job {
     pub every: Option<Duration>,
     pub timeout: Duration,

@@ -29,7 +29,6 @@ pub(crate) struct RawNetwork {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Network {
     pub ports: Vec<u16>,
     pub reach: Vec<String>,

@@ -102,7 +102,6 @@ impl RawRoot {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OwnRoot {
     /// Relative to the profile's file, on the author's machine.
     pub folder: PathBuf,
@@ -121,7 +120,6 @@ pub struct OwnRoot {
 
 /// What a `[[prepare]]` step has beyond [`crate::Prepare`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StepOptions {
     pub program: PathBuf,
     /// The profile's files are written before this step.

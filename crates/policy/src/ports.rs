@@ -17,7 +17,6 @@ const RESERVED: [(&str, &[u16]); 4] = [
 
 /// The gateways pass TLS connections for `names` to `port`, unopened.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Tls {
     pub names: Vec<String>,
     pub port: u16,
@@ -27,7 +26,6 @@ pub struct Tls {
 
 /// The gateways end TLS for `names`, and send the requests to `port` as HTTP/1.1.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Https {
     pub names: Vec<String>,
     pub port: u16,

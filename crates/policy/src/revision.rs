@@ -15,7 +15,6 @@ use crate::{
 
 /// What it takes to replace the profile that the release signers signed with another.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Revision {
     pub changes: Vec<Change>,
     /// The first changed key that no signature can change on a running node, in the words of an error.

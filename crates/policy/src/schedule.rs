@@ -2,8 +2,8 @@
 
 use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
-use jiff_zones::tz::{TimeZone, TimeZoneDatabase};
-use jiff_zones::{Timestamp, ZonedDateTime};
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use jiff::{Timestamp, ZonedDateTime};
 
 const TEXT_LIMIT_BYTES: usize = 200;
 /// 2025-01-01. An expression that has no time after it has none at all.
@@ -17,7 +17,6 @@ pub struct Schedule {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ScheduleError {
     Expression(String),
     TimeZone,

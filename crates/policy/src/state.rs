@@ -8,7 +8,6 @@ use crate::{BackupFormat, Policy, raw};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum State {
     /// It has no data that matters. Connections go to any healthy instance.
     Stateless,

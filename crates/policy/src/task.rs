@@ -51,7 +51,6 @@ pub(crate) struct RawTask {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Overlap {
     /// It starts when the other has ended.
     #[default]
@@ -63,7 +62,6 @@ pub enum Overlap {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Task {
     pub name: String,
     pub command: Command,

@@ -18,7 +18,6 @@ const DAY_SECONDS: u64 = 86_400;
 pub const UPDATE: &str = "publish a newer one and update the nodes; see docs/operate/releases.md";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ReleaseAge {
     pub version: String,
     /// Unix seconds: the date of the sources that the image was built from.
@@ -52,7 +51,6 @@ impl fmt::Display for ReleaseAge {
 /// `GET /v1/fleet/report`: what `orama monitor report` prints.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 #[schemars(rename = "FleetReport")]
-#[non_exhaustive]
 pub struct ReportWithAges {
     #[serde(flatten)]
     pub report: FleetReport,

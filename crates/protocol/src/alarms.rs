@@ -68,7 +68,6 @@ const fn has_placeholder(name: &str) -> bool {
 
 /// One row of the table of alarms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AlarmInfo {
     /// The name, with an uppercase placeholder if it has a subject, such as `quota-SERVICE`.
     pub name: &'static str,

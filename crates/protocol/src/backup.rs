@@ -125,7 +125,6 @@ pub enum FilesStep {
 
 /// The response to every [`FilesStep`] but `read`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct FilesReply {
     /// For `pack`. An export has no size or hash yet.
     #[serde(flatten)]
@@ -247,7 +246,6 @@ pub struct BackupStatus {
 /// The reply to `GET /v1/backup`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "BackupStatus")]
-#[non_exhaustive]
 pub struct BackupStatusWithServices {
     #[serde(flatten)]
     pub status: BackupStatus,

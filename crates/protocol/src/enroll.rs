@@ -109,7 +109,6 @@ pub enum NodeMessage {
 
 /// One text frame from a node. It is the extensible successor of [`NodeMessage`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct NodeFrame {
     #[serde(flatten)]
     pub message: NodeMessage,

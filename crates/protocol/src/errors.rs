@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 /// The exit statuses of the CLI.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Exit {
     Failed = 1,
     Usage = 2,
@@ -33,7 +32,6 @@ macro_rules! codes {
     ($(#[doc = $meaning:literal] $code:ident = $name:expr, $status:literal, $exit:ident, $next:literal;)+) => {
         /// Why a request was refused.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum ErrorCode {
             $(#[doc = $meaning] $code,)+
         }
@@ -307,7 +305,6 @@ impl ErrorCode {
 /// The body of a refusal by an agent or a guardian. A gateway's problem details have the same two fields.
 /// It succeeds [`crate::ErrorBody`], whose readers ignore the code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ErrorResponse {
     /// The message for a person.
     pub error: String,

@@ -25,7 +25,6 @@ pub const PACK_LIMIT_BYTES: usize = PACK_BYTES + (64 << 10);
 pub const WANTED_MAX: usize = 512;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ImageQuery {
     pub service: String,
     /// The SHA-256 of the image's manifest.
@@ -37,7 +36,6 @@ pub struct ImageQuery {
 
 /// A file that a node lacks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Wanted {
     pub sha256: String,
     /// The node has the bytes before this one.
@@ -53,7 +51,6 @@ impl Wanted {
 /// How far an image has come on one node. The node also asks its peers for what it lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct ImageProgress {
     /// Whether the node has verified and synced all files.
     pub installed: bool,

@@ -38,7 +38,6 @@ const WIREGUARD_KEY_CHARS: usize = 44;
 /// A recovery file as the cluster keeps it for the owner. Making or reading one takes the node's volume key, so it
 /// also proves to the node that the owner has opened `sealed_key`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecoveryCopy {
     /// The node's WireGuard key.
     pub public_key: String,
@@ -72,7 +71,6 @@ impl RecoveryCopy {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecoveryCopies {
     /// Every enrolled node.
     pub nodes: Vec<NodeCopy>,
@@ -81,7 +79,6 @@ pub struct RecoveryCopies {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct NodeCopy {
     pub node_id: String,
     /// The node's WireGuard key.

@@ -22,7 +22,6 @@ pub struct SignedTexts {
 
 /// What the wallets must know before they sign a succession.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct SuccessionTerms {
     #[serde(flatten)]
     pub signed: SignedTexts,

@@ -92,7 +92,6 @@ pub struct Dismissal {
 
 /// The response to `POST /v1/node/revoke`: every node that answers has dropped the revoked one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Revocation {
     #[serde(flatten)]
     pub decision: Decision,

@@ -82,7 +82,6 @@ pub struct RecoveryHandout {
 /// How far the enrollment with an invite has come, and whether the gateway has its recovery key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RecoveryHandout")]
-#[non_exhaustive]
 pub struct EnrollmentState {
     #[serde(flatten)]
     pub recovery: RecoveryHandout,
@@ -95,7 +94,6 @@ pub struct EnrollmentState {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct InvitedNode {
     pub node_id: String,
     pub wg_ip: String,
@@ -112,7 +110,6 @@ pub struct InvitedNode {
 /// Has the gateway keep a requested recovery file for the owner, until a receipt says that it is on disk. The stored
 /// file's `admission` holds the request's statement and signature.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecoveryEscrow {
     /// The private half of the request's operator key, sealed to the owner; hex.
     pub sealed_operator_key: String,
@@ -121,7 +118,6 @@ pub struct RecoveryEscrow {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RecoveryReceipt {
     /// Derived from the operator key, so that the invite alone cannot delete the file.
     pub receipt: String,

@@ -30,7 +30,6 @@ const EPOCH_STEP_MAX: u64 = 1 << 31;
 
 /// All replicated services, as one node sees them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ReplicaSurvey {
     pub node_id: String,
     /// The node's clock, in Unix seconds.
@@ -57,7 +56,6 @@ impl From<ReplicaSurvey> for Survey {
 
 /// Replicas of one service have committed writes that conflict.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Fork {
     /// The replicas that have no leader for that reason, by node id. They neither vote nor take part in
     /// comparisons, so their group lists them as down.

@@ -57,7 +57,6 @@ pub struct RotationState {
 /// The extensible successor of [`RotationState`].
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RotationState")]
-#[non_exhaustive]
 pub struct RotationReply {
     #[serde(flatten)]
     pub state: RotationState,
@@ -95,7 +94,6 @@ pub struct RotationNode {
 /// The owner's statement that the disks of these removed nodes are erased or trusted, so that no rotation is due for
 /// them. Only the gateway acts on it, once, when it stores it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TrustedDisks {
     /// The latest secret epoch that it covers.
     pub epoch: u64,

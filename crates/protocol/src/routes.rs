@@ -30,7 +30,6 @@ use crate::{AGENT_PORT, BODY_LIMIT_BYTES, GUARDIAN_PORT};
 
 /// The server that has a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Port {
     /// The agent's server for other nodes.
     Peer,
@@ -55,7 +54,6 @@ impl Port {
 
 /// Who may call a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Caller {
     /// Any WireGuard peer.
     Mesh,
@@ -74,7 +72,6 @@ pub enum Caller {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Route {
     pub port: Port,
     pub method: &'static str,

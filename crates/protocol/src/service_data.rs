@@ -16,7 +16,6 @@ pub const KEEP_DATA: &str = "keep_data=true";
 /// One pass of copying a service's data to another node. It changes no data that a service uses.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct MoveRequest {
     pub service: String,
     /// The id of the node that has the data.
@@ -39,7 +38,6 @@ impl MoveRequest {
 /// What one node knows of a service that does not replicate its data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct OwnData {
     /// The service is placed on this node, or has left files in its data folder.
     pub has_copy: bool,
@@ -70,7 +68,6 @@ impl OwnData {
 
 /// A node whose failure closes the connections to a service, since no other has its data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct DataNode {
     pub service: String,
     pub node_id: String,
@@ -105,7 +102,6 @@ impl DataNode {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct DataCommand {
     pub node: String,
     pub service: String,
@@ -117,7 +113,6 @@ pub struct DataCommand {
 /// A copy is named by the extension of its folders, such as `aside-3`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum DataAction {
     SetAside,
     /// Sets the current data aside, and puts this copy in its place.

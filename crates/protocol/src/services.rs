@@ -25,7 +25,6 @@ pub type Directory = BTreeMap<String, Listing>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Listing {
     /// The nodes that take a connection that names none, in the order in which they are tried.
     pub nodes: Vec<Ipv4Addr>,
@@ -55,7 +54,6 @@ pub const TRAFFIC_PATH: &str = "/v1/sites/traffic";
 
 /// The requests that one gateway has had for one service since it started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SiteTraffic {
     /// By the first digit of the status, from 1 to 5.
     pub responses: [u64; 5],
@@ -86,7 +84,6 @@ pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "AcmeAuthority")]
-#[non_exhaustive]
 pub struct Authority {
     /// `https://` URL of the authority's directory.
     pub directory: String,
@@ -102,7 +99,6 @@ impl Authority {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct ConnectRequest {
     pub service: String,
     /// A TCP port that the service's profile names. Default: the first.
@@ -121,7 +117,6 @@ impl ConnectRequest {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Connected {
     /// For [`CONNECT_INPUT_PATH`].
     pub id: String,
@@ -140,7 +135,6 @@ impl Connected {
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Delivered {
     /// From the first frame of the connection.
     pub id: String,
@@ -156,7 +150,6 @@ impl Delivered {
 
 /// A gateway's reply to its own agent's health report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct HealthReply {
     pub status: String,
     /// How many connections to public names it has recently closed for lack of room.

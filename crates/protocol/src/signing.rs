@@ -9,7 +9,6 @@ pub const SIGNING_PATH: &str = "/v1/cluster/signing";
 pub const AGENT_SIGNING_PATH: &str = "/v1/agent/signing";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Signing {
     /// Why a node might not verify a signature over a summary, now or after a rollback. Null if all do.
     pub obstacle: Option<String>,

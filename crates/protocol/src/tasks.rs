@@ -28,7 +28,6 @@ pub fn is_name(text: &str) -> bool {
 /// What a profile says about when a task runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TaskTerms {
     pub service: String,
     pub task: String,
@@ -44,7 +43,6 @@ pub struct TaskTerms {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NodeTasks {
     /// The node's clock, in seconds since 1970.
     pub now: i64,
@@ -59,7 +57,6 @@ pub struct NodeTasks {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct NodeTask {
     pub terms: TaskTerms,
     pub placement: Placement,
@@ -73,7 +70,6 @@ pub struct NodeTask {
 /// Where a node sees a task's service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Placement {
     #[default]
     Here,
@@ -87,7 +83,6 @@ pub enum Placement {
 /// A version that a node tries only once its task has succeeded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct AwaitedVersion {
     pub image: String,
     /// The revision of the settings that the node has.
@@ -98,7 +93,6 @@ pub struct AwaitedVersion {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Orders {
     pub runs: Vec<Order>,
     pub verdicts: Vec<Verdict>,
@@ -106,7 +100,6 @@ pub struct Orders {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Order {
     pub id: String,
     pub ticket: String,
@@ -123,7 +116,6 @@ pub struct Order {
 /// The result of the task before a version.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Verdict {
     pub service: String,
     /// Both are those of the node's [`AwaitedVersion`].
@@ -134,7 +126,6 @@ pub struct Verdict {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum RunState {
     #[default]
     Running,
@@ -165,7 +156,6 @@ impl RunState {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RunOutcome {
     pub id: String,
     pub state: RunState,
@@ -184,7 +174,6 @@ impl RunOutcome {
 /// One run, as the registry records it. Times are seconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TaskRun {
     #[serde(flatten)]
     pub outcome: RunOutcome,
@@ -200,7 +189,6 @@ pub struct TaskRun {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct TaskStatus {
     #[serde(flatten)]
     pub terms: TaskTerms,
@@ -213,14 +201,12 @@ pub struct TaskStatus {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct TaskList {
     pub tasks: Vec<TaskStatus>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct TaskRequest {
     pub service: String,
     pub task: String,
@@ -233,7 +219,6 @@ pub struct TaskRequest {
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct OutputQuery {
     #[serde(default)]
     pub node_id: String,
@@ -247,7 +232,6 @@ pub struct OutputQuery {
 /// A piece of what a run has written to standard output and standard error. A node keeps only the end of that.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct RunOutput {
     /// It is still `running` while more output follows.
     #[serde(flatten)]

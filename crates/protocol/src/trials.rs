@@ -17,7 +17,6 @@ pub const TRIAL_NOTICE: Duration = Duration::from_secs(20);
 /// What a node tries, and may have to revert.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Trial {
     Network,
     /// Of the service with this name.
@@ -48,7 +47,6 @@ impl Trial {
 
 /// Where a node is with a trial that it has yet to finish.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Turn {
     /// With the reason.
     Waiting(String),
@@ -59,7 +57,6 @@ pub enum Turn {
 /// The reply to `GET /v1/agent/status`.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "Status")]
-#[non_exhaustive]
 pub struct StatusWithTrials {
     #[serde(flatten)]
     pub status: Status,

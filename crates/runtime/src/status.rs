@@ -7,7 +7,6 @@ pub const TASKS_PATH: &str = "/tasks";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum State {
     #[default]
     Running,
@@ -34,7 +33,6 @@ impl State {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TaskStatus {
     pub name: String,
     pub state: State,

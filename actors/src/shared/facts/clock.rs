@@ -2,7 +2,6 @@
 //! this crate, so it has no publisher.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ClockFault {
     /// No time server has answered.
     Unanswered,

@@ -9,7 +9,6 @@ use orama_policy::Policy;
 use crate::shared::run::Run;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Instances {
     /// The side of the process that the actor starts or supervises.
     pub(crate) newest: Side,

@@ -36,7 +36,6 @@ const FORGET_AFTER: Duration = Duration::from_secs(600);
 const STALLED_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum TaskError {
     #[error(transparent)]
     Refused(#[from] TaskRefusal),

@@ -22,7 +22,6 @@ pub type Key = (String, String);
 /// Times are seconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Record {
     pub terms: TaskTerms,
     /// The nodes that had the task when they last answered.
@@ -44,7 +43,6 @@ pub struct Record {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Run {
     pub shown: TaskRun,
     /// It is empty if the run may have gone to another node meanwhile, and so must never start.
@@ -57,7 +55,6 @@ pub struct Run {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Problem {
     pub at: i64,
     pub text: String,

@@ -34,7 +34,6 @@ const RESERVED: [&str; 10] = [
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Declaration {
     /// The text of the service's profile.
     pub profile: String,

@@ -22,7 +22,6 @@ pub type Deployers = BTreeMap<String, BTreeMap<String, Deployer>>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Deployer {
     /// The address that signs its versions.
     pub wallet: String,

@@ -15,7 +15,6 @@ const LABEL_CHARS_MAX: usize = 80;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Version {
     pub number: u32,
     /// The SHA-256 of the image's manifest.

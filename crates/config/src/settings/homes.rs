@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 pub(super) const TABLE: &str = "home";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Home {
     pub node: String,
     /// The machine's WireGuard key, which tells it from a later one with the same id.

@@ -15,7 +15,6 @@ const VALUE_LIMIT_BYTES: usize = 4096;
 const TENANT_LIMIT_BYTES: usize = 150;
 
 #[derive(Clone, Debug, Default, Deserialize)]
-#[non_exhaustive]
 pub struct LokiLogin {
     /// Sent with `password` by HTTP basic authentication.
     pub username: Option<String>,

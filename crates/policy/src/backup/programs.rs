@@ -18,7 +18,6 @@ pub(crate) struct RawPrograms {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BackupPrograms {
     /// Runs beside the service, and writes all its data to stdout.
     pub export: Command,
@@ -29,7 +28,6 @@ pub struct BackupPrograms {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Command {
     pub program: PathBuf,
     pub args: Vec<Template>,

@@ -37,7 +37,6 @@ const STALL_EVERY: u64 = 32;
 
 /// Counts since the start.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Stats {
     pub system_calls: u64,
     pub processes: u64,

@@ -23,14 +23,12 @@ const DETAIL_LIMIT_CHARS: usize = 300;
 const RUN_LIMIT_SECONDS: u64 = 24 * 86_400;
 
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Command {
     Run,
     Stop,
 }
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TaskRefusal {
     #[error("no node that answers runs a service with that task; see `orama task list`")]
     Unknown,

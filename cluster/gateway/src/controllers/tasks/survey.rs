@@ -25,7 +25,6 @@ const TERMS_LIMIT_BYTES: usize = 512;
 const TICKET_LIMIT_BYTES: usize = 64;
 
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Survey {
     pub nodes: BTreeMap<String, Node>,
     pub members: BTreeSet<String>,
