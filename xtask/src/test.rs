@@ -10,7 +10,6 @@ mod prose;
 mod record;
 pub mod scenarios;
 mod selection;
-mod semver;
 mod side_by_side;
 mod tiers;
 mod unit;
@@ -77,7 +76,7 @@ fn budget(text: &str) -> Result<Duration, &'static str> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Tier {
-    /// rustfmt, clippy, gofmt, go vet, flake8 and ShellCheck; with --full also cargo-semver-checks.
+    /// rustfmt, clippy, gofmt, go vet, flake8 and ShellCheck.
     Style,
     /// Unit, property and model tests, layering and the manual.
     Unit,

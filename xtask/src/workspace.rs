@@ -6,6 +6,9 @@ use std::process::Command;
 
 use serde::Deserialize;
 
+/// The commit of the previous release, as in `tests/compatibility`.
+pub const PREVIOUS_COMMIT: &str = "2cf464ec";
+
 /// What `cargo metadata` says, as far as we need it.
 #[derive(Deserialize)]
 pub struct Workspace {

@@ -16,7 +16,6 @@ pub struct Tool {
 }
 
 pub const CARGO_DENY: Tool = Tool { name: "cargo-deny", version: "0.22.3", go_package: None };
-pub const SEMVER_CHECKS: Tool = Tool { name: "cargo-semver-checks", version: "0.51.0", go_package: None };
 pub const GOVULNCHECK: Tool =
     Tool { name: "govulncheck", version: "v1.11.0", go_package: Some("golang.org/x/vuln/cmd/govulncheck") };
 

@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use xtask::workspace::Workspace;
-
-use super::semver::BASELINE;
-use crate::audit::pinned;
+use xtask::workspace::{PREVIOUS_COMMIT, Workspace};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Build {
@@ -18,9 +15,6 @@ pub enum Build {
     Kernel,
     /// The programs and services of the previous release.
     Previous,
-    SemverChecks,
-    /// The dependencies of the libraries that `semver` compares.
-    SemverDependencies,
     /// Each run assembles the images of its rows again.
     Image(String),
 }
@@ -31,15 +25,13 @@ impl Build {
             Self::Release => 20 * 60,
             Self::Kernel => 11 * 60,
             Self::Previous => 6 * 60,
-            Self::SemverChecks => 12 * 60,
-            Self::SemverDependencies => 4 * 60,
             Self::Image(_) => 15,
         })
     }
 
     /// Whether it exports an earlier commit.
     pub fn needs_history(&self) -> bool {
-        matches!(self, Self::Previous | Self::SemverDependencies)
+        *self == Self::Previous
     }
 }
 
@@ -47,10 +39,8 @@ impl Build {
 pub fn cached(workspace: &Workspace) -> BTreeSet<Build> {
     let has = |path: &str| workspace.target.join(path).exists();
     let builds = [
-        (Build::Previous, has(&format!("previous/{BASELINE}/target/compiled"))),
+        (Build::Previous, has(&format!("previous/{PREVIOUS_COMMIT}/target/compiled"))),
         (Build::Kernel, xtask::kernel::was_built(workspace)),
-        (Build::SemverChecks, pinned::SEMVER_CHECKS.find(workspace).is_some()),
-        (Build::SemverDependencies, has("semver/current/doc")),
     ];
     builds.into_iter().filter_map(|(build, is_cached)| is_cached.then_some(build)).collect()
 }
@@ -58,6 +48,6 @@ pub fn cached(workspace: &Workspace) -> BTreeSet<Build> {
 /// False in a shallow clone, and outside git.
 pub fn has_history(workspace: &Workspace) -> bool {
     let mut git = Command::new("git");
-    git.current_dir(&workspace.root).args(["cat-file", "-e", BASELINE]);
+    git.current_dir(&workspace.root).args(["cat-file", "-e", PREVIOUS_COMMIT]);
     git.output().is_ok_and(|output| output.status.success())
 }

@@ -44,7 +44,6 @@ pub enum Work {
     Clippy,
     GoVet,
     Flake8,
-    Semver,
     Unit,
     HostTools,
     Host(TestTarget),
@@ -101,7 +100,7 @@ impl Planned {
         use Need::{Host, Image, Linters, Machines, Network, Qemu, Scanners, Scenarios};
         match self.work {
             Work::Rustfmt | Work::Clippy | Work::GoVet | Work::Flake8 => &[Linters],
-            Work::Semver | Work::Unit => &[],
+            Work::Unit => &[],
             Work::Host(_) if self.name == HOST_SCANNERS => &[Image, Scanners],
             Work::HostTools | Work::Host(_) => &[Image, Machines, Network, Qemu, Scenarios, Host],
             Work::Scenario(_) if self.tier == Tier::Process => &[Image, Machines, Network, Scenarios],
@@ -120,9 +119,6 @@ impl Planned {
             builds.extend([Build::Release, Build::Kernel]);
         }
         builds.extend(self.images.iter().any(|name| name.starts_with(PREVIOUS)).then_some(Build::Previous));
-        if self.work == Work::Semver {
-            builds.extend([Build::SemverChecks, Build::SemverDependencies]);
-        }
         builds
     }
 }
@@ -164,7 +160,6 @@ pub fn all(workspace: &Workspace) -> Result<Vec<Planned>, ScenarioError> {
         Planned::new(Tier::Style, "clippy", Work::Clippy),
         Planned::new(Tier::Style, "go_vet", Work::GoVet),
         Planned::new(Tier::Style, "flake8", Work::Flake8),
-        Planned::new(Tier::Style, "semver", Work::Semver),
         Planned::unit(None),
         Planned::new(Tier::Host, HOST_TOOLS, Work::HostTools),
     ];

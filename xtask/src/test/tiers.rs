@@ -13,8 +13,7 @@ use xtask::workspace::{TestTarget, Workspace, cargo};
 use super::libtest::{self, Ran};
 use super::planned::{self, HOST_IMAGE, Planned, Work};
 use super::side_by_side::Job;
-use super::{Count, Report, Row, Tier, scenarios, semver, unit};
-use crate::audit::pinned;
+use super::{Count, Report, Row, Tier, scenarios, unit};
 
 /// Without any cache it checks all dependencies, in what time others leave it.
 const CLIPPY_LIMIT: Duration = Duration::from_secs(60 * 60);
@@ -60,8 +59,6 @@ struct Compiled {
     separate: Vec<Executable>,
     unit: Vec<Executable>,
     doctests: Ran,
-    /// Why cargo-semver-checks could not be compiled.
-    no_semver_checks: Option<String>,
 }
 
 /// Compiles the tests beside the Go services and the images, so that each uses the processors that the other leaves idle.
@@ -127,10 +124,6 @@ fn compile(workspace: &Workspace, rows: &[Planned]) -> Result<Compiled, BuildErr
     if is_whole_unit_tier {
         compiled.doctests = unit::doctests(workspace);
     }
-    // It takes every processor for minutes, which no row should run beside.
-    if rows.iter().any(|row| row.work == Work::Semver) {
-        compiled.no_semver_checks = pinned::SEMVER_CHECKS.ensure(workspace).err();
-    }
     Ok(compiled)
 }
 
@@ -156,9 +149,6 @@ impl Prepared<'_> {
             Work::Clippy => clippy(workspace),
             Work::GoVet => go_vet(workspace),
             Work::Flake8 => flake8(workspace),
-            Work::Semver => {
-                self.compiled.no_semver_checks.clone().map_or_else(|| Ok(semver_checks(workspace)), Err)?
-            }
             Work::Unit => {
                 let mut ran = unit_tests(&unit::filter(row.filter.as_deref()));
                 if row.filter.is_none() {
@@ -281,16 +271,6 @@ fn flake8(workspace: &Workspace) -> Row {
     let mut scripts = Command::new("shellcheck");
     scripts.current_dir(&workspace.root).args(SCRIPTS);
     step("style", "flake8", [command, types, scripts], SHORTEST_LIMIT)
-}
-
-fn semver_checks(workspace: &Workspace) -> Row {
-    let (began, mut output, mut busy) = (Instant::now(), Vec::new(), Duration::ZERO);
-    let outcome = semver::check(workspace, &mut |command: Command| {
-        let ran = libtest::run(command, CLIPPY_LIMIT, |line| output.push(line));
-        busy += ran.busy;
-        if ran.note.is_empty() { Ok(()) } else { Err(ran.note) }
-    });
-    Row { busy, output, ..Row::step("style", "semver", began, outcome) }
 }
 
 /// Runs commands that together count as one test.

@@ -56,8 +56,8 @@ fn the_levels_repeat_nothing_and_lose_nothing() {
     let (test, ci) = (rows(""), fresh(0).select("--ci"));
     assert!(test.contains(&Planned::unit(None)) && test.iter().all(|row| row.tier != Tier::Style));
     assert_eq!(names(&rows("vm")), ["enroll_and_reboot"]);
-    assert_eq!(rows("style --ci").len(), rows("style").len() + 1);
-    assert_eq!(names(&fresh(0).select("style").left), ["semver"]);
+    assert_eq!(rows("style --ci").len(), rows("style").len());
+    assert!(fresh(0).select("style").left.is_empty());
     assert!(names(&ci.rows).contains(&"demo_cluster"));
     let together = [test, ci.rows, ci.left].concat();
     assert!(together.len() == ALL.len() && ALL.iter().all(|row| together.contains(row)));
@@ -185,21 +185,19 @@ fn a_change_to_a_page_makes_only_its_readers_due() {
 }
 
 #[test]
-fn ci_has_every_process_row_semver_an_update_and_an_upgrade() {
+fn ci_has_every_process_row_an_update_and_an_upgrade() {
     let left = fresh(0).select("--ci").left;
     let is_required = |row: &&Planned| {
-        row.tier == Tier::Process || ["style/semver", "vm/update", "vm/upgrade"].contains(&row.key().as_str())
+        row.tier == Tier::Process || ["vm/update", "vm/upgrade"].contains(&row.key().as_str())
     };
     let missing = Vec::from_iter(left.iter().filter(is_required).map(Planned::key));
     assert!(missing.is_empty(), "give these rows the level \"rotating\": {missing:?}");
-    assert!(["semver", "update", "upgrade"].iter().all(|name| names(&rotating(&fresh(0))).contains(name)));
+    assert!(["update", "upgrade"].iter().all(|name| names(&rotating(&fresh(0))).contains(name)));
 }
 
 #[test]
 fn a_row_is_chosen_only_if_its_builds_fit_too() {
-    for (name, builds) in
-        [("upgrade", vec![Build::Previous]), ("semver", vec![Build::SemverChecks, Build::SemverDependencies])]
-    {
+    for (name, builds) in [("upgrade", vec![Build::Previous])] {
         let (row, warm) =
             (rows(&format!("--only {name}")), Context { cached: BTreeSet::from_iter(builds), ..fresh(0) });
         let time = warm.estimate(&row, false);
@@ -211,7 +209,7 @@ fn a_row_is_chosen_only_if_its_builds_fit_too() {
 #[test]
 fn a_shallow_clone_leaves_out_only_the_rotating_rows_that_need_history() {
     let shallow = Context { has_history: false, ..fresh(0) };
-    assert_eq!(names(&shallow.select("--ci").without_history), ["semver", "upgrade"]);
+    assert_eq!(names(&shallow.select("--ci").without_history), ["upgrade"]);
     assert_eq!(shallow.select("--full").rows.len(), ALL.len());
 }
 
