@@ -74,12 +74,9 @@ fn stored(value: &[u8]) -> Result<Zeroizing<String>, String> {
     (value.len() <= CREDENTIAL_LIMIT_BYTES).then(|| stored_credential(value)).ok_or_else(too_large)
 }
 
-/// Returns `None` for binary data. Most of that is also valid UTF-16, which therefore needs its byte order mark or
-/// must hold only ASCII.
+/// Returns `None` for binary data.
 fn text_of(bytes: &[u8]) -> Option<Zeroizing<String>> {
-    let text = read_secret_from(bytes, u64::MAX).ok()?;
-    let has_mark = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    (has_mark || !bytes.contains(&0) || text.is_ascii()).then_some(text)
+    read_secret_from(bytes, u64::MAX).ok()
 }
 
 /// A single line loses the white space at its end, which a pasted token often has. A text of several lines keeps its

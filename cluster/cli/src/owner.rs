@@ -158,7 +158,7 @@ fn sign(args: &SignArgs, output: &Output) -> Result<(), Failure> {
 /// A mail may have wrapped or quoted the lines. Only our own texts are signed, so that nobody gets a sign-in or a
 /// release's signature this way.
 fn decode(hex: &str) -> Option<String> {
-    let digits: String = hex.chars().filter(|c| !c.is_whitespace() && !"\u{feff}>".contains(*c)).collect();
+    let digits: String = hex.chars().filter(|c| !c.is_whitespace() && *c != '>').collect();
     let digits = digits.to_ascii_lowercase();
     let bytes = base16ct::lower::decode_vec(digits.strip_prefix("0x").unwrap_or(&digits)).ok()?;
     String::from_utf8(bytes).ok().filter(|text| text.starts_with("OramaOS "))
@@ -171,11 +171,9 @@ mod tests {
     #[test]
     fn only_our_own_texts_are_signed_however_their_hex_was_copied() {
         let hex = base16ct::lower::encode_string(b"OramaOS order 1\npower off");
-        for copy in [
-            format!("0x{hex}"),
-            hex.to_uppercase(),
-            format!("\u{feff}> 0X{}\r\n> {}\r\n", &hex[..9], &hex[9..]),
-        ] {
+        for copy in
+            [format!("0x{hex}"), hex.to_uppercase(), format!("> 0X{}\r\n> {}\r\n", &hex[..9], &hex[9..])]
+        {
             assert_eq!(decode(&copy).as_deref(), Some("OramaOS order 1\npower off"), "{copy}");
         }
         for other in [&hex[1..], &hex[2..], "", "0xzz"] {

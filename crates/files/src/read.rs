@@ -1,10 +1,11 @@
-//! Decodes text as editors and shells save it: UTF-8 or UTF-16, with or without a byte order mark, LF or CRLF.
+//! Decodes text as editors and shells save it: UTF-8, or UTF-16 behind its byte order mark, with LF or CRLF.
 //! The text may be a secret, so every buffer is zeroized and none is ever reallocated.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
+use encoding_rs::{DecoderResult, UTF_8};
 use zeroize::Zeroizing;
 
 /// Size of the first buffer, in bytes. At least that of the standard library's `BufReader`, which then reads past its
@@ -24,7 +25,10 @@ pub fn read_secret(path: &Path, limit_bytes: u64) -> io::Result<Zeroizing<String
 /// Like [`read_secret`], from any source, such as standard input.
 pub fn read_secret_from(source: impl Read, limit_bytes: u64) -> io::Result<Zeroizing<String>> {
     decode(&read_bytes_from(source, limit_bytes)?).ok_or_else(|| {
-        io::Error::new(ErrorKind::InvalidData, "it is not UTF-8 or UTF-16 text; save it as UTF-8")
+        io::Error::new(
+            ErrorKind::InvalidData,
+            "it is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8",
+        )
     })
 }
 
@@ -59,39 +63,26 @@ fn read_to_end(mut source: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
     Ok(buffer)
 }
 
+/// Returns `None` for bytes that are not text: those that are malformed or have a NUL.
 fn decode(bytes: &[u8]) -> Option<Zeroizing<String>> {
-    // Text has no NUL, but in UTF-16 each ASCII character has a zero byte, whose position gives the byte order.
-    let zeros = |parity: usize| bytes.iter().skip(parity).step_by(2).filter(|byte| **byte == 0).count();
-    match bytes {
-        [0xff, 0xfe, ..] => decode_utf16(bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] => decode_utf16(bytes, u16::from_be_bytes),
-        _ if !bytes.contains(&0) => normalize(str::from_utf8(bytes).ok()?.chars().map(Some), bytes.len()),
-        _ if zeros(1) >= zeros(0) => decode_utf16(bytes, u16::from_le_bytes),
-        _ => decode_utf16(bytes, u16::from_be_bytes),
-    }
-}
-
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<Zeroizing<String>> {
-    let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-    // One UTF-16 unit takes at most three bytes in UTF-8.
-    normalize(char::decode_utf16(pairs.iter().copied().map(unit)).map(Result::ok), 3 * pairs.len())
-}
-
-/// Drops the byte order mark and the CR of each CRLF. `None` if a character is invalid or NUL.
-fn normalize(chars: impl Iterator<Item = Option<char>>, capacity_bytes: usize) -> Option<Zeroizing<String>> {
+    // A byte order mark overrides the decoder's encoding, and is dropped.
+    let mut decoder = UTF_8.new_decoder();
+    let capacity_bytes = decoder.max_utf8_buffer_length_without_replacement(bytes.len())?;
     let mut text = Zeroizing::new(String::with_capacity(capacity_bytes));
-    for next in chars {
-        match next? {
-            '\0' => return None,
-            '\u{feff}' if text.is_empty() => {}
-            '\n' if text.ends_with('\r') => {
-                text.pop();
-                text.push('\n');
-            }
-            other => text.push(other),
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+    (result == DecoderResult::InputEmpty && !text.contains('\0')).then(|| with_lf(&text))
+}
+
+/// `str::replace` would leave a copy behind each time its result grows.
+fn with_lf(text: &str) -> Zeroizing<String> {
+    let mut result = Zeroizing::new(String::with_capacity(text.len()));
+    for line in text.split_inclusive('\n') {
+        match line.strip_suffix("\r\n") {
+            Some(content) => result.extend([content, "\n"]),
+            None => result.push_str(line),
         }
     }
-    Some(text)
+    result
 }
 
 #[cfg(test)]
@@ -100,12 +91,12 @@ mod tests {
 
     fn encodings(text: &str) -> Vec<Vec<u8>> {
         let crlf = text.replace('\n', "\r\n");
-        let texts = [text.to_owned(), format!("\u{feff}{text}"), format!("\u{feff}{crlf}"), crlf];
-        let encode = |text: String| {
-            let utf16 = |unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
-            [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), text.into_bytes()]
+        let encode = |text: &str| {
+            let marked = format!("\u{feff}{text}");
+            let utf16 = |unit: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
+            [utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), marked.clone().into_bytes(), text.into()]
         };
-        texts.into_iter().flat_map(encode).collect()
+        [text, &crlf].into_iter().flat_map(encode).collect()
     }
 
     #[test]
@@ -122,9 +113,13 @@ mod tests {
     #[test]
     fn other_data_is_refused_without_being_quoted() {
         let utf32 = b"\xff\xfe\0\0a\0\0\0";
-        for bytes in [&b"caf\xe9"[..], b"\xff\xfea", b"\xff\xfe\0\xd8", b"\0\0", b"a\0b", utf32] {
+        for bytes in [&b"caf\xe9"[..], b"\xff\xfea", b"\xff\xfe\0\xd8", b"\0\0", b"a\0b\0", utf32] {
             let error = read_secret_from(bytes, 100).unwrap_err();
-            assert_eq!(error.to_string(), "it is not UTF-8 or UTF-16 text; save it as UTF-8", "{bytes:?}");
+            assert_eq!(
+                error.to_string(),
+                "it is not text in UTF-8, or in UTF-16 with a byte order mark; save it as UTF-8",
+                "{bytes:?}"
+            );
         }
     }
 
@@ -139,7 +134,8 @@ mod tests {
     #[test]
     fn the_decoded_text_fits_its_first_allocation() {
         let bytes: Vec<u8> = "\u{feff}密码密码密码".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        assert_eq!(decode(&bytes).unwrap().capacity(), 3 * bytes.len() / 2);
+        let text = decode(&bytes).unwrap();
+        assert_eq!((text.as_str(), text.capacity()), ("密码密码密码", text.len()));
     }
 
     #[test]

@@ -238,12 +238,9 @@ pub(crate) enum Undecodable {
 /// The text of a profile or set. Nodes and `policy check` both decode here, so they accept the same encodings.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String, Undecodable> {
     match orama_files::read_secret_from(bytes, MAX_FILE_BYTES as u64) {
-        // Binary data can pass for UTF-16 without a byte order mark, but TOML starts with an ASCII character.
-        Ok(mut text) if !bytes.contains(&0) || text.chars().next().is_some_and(|first| first.is_ascii()) => {
-            Ok(std::mem::take(&mut *text))
-        }
+        Ok(mut text) => Ok(std::mem::take(&mut *text)),
         Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Err(Undecodable::TooLarge),
-        Ok(_) | Err(_) => {
+        Err(_) => {
             let invalid = str::from_utf8(bytes).err().map(|error| error.valid_up_to());
             let offset = invalid.or_else(|| bytes.iter().position(|byte| *byte == 0)).unwrap_or(0);
             Err(Undecodable::NotText {

@@ -100,13 +100,12 @@ fn paste<T>(check: impl Fn(&str) -> Result<T, Failure>) -> Result<T, Failure> {
     }
 }
 
-/// The next line that is not blank. Only its ASCII remains, which drops a byte order mark and decodes UTF-16.
+/// The next line that is not blank.
 fn read_line(input: impl BufRead) -> io::Result<String> {
     let mut input = input.take(INPUT_LIMIT_BYTES);
     loop {
-        let mut bytes = Vec::new();
-        let read = input.read_until(b'\n', &mut bytes)?;
-        let line: String = bytes.into_iter().filter(|byte| (1..128).contains(byte)).map(char::from).collect();
+        let mut line = String::new();
+        let read = input.read_line(&mut line)?;
         match (input.limit(), read) {
             (0, _) => return Err(io::Error::other(format!("it is longer than {INPUT_LIMIT_BYTES} bytes"))),
             (_, 0) => return Err(io::Error::other("the input has ended")),
@@ -155,11 +154,8 @@ mod tests {
             format!("0x{signature}\n").to_uppercase(),
             format!("{{\"address\":\"{address}\",\"signature\":\"0x{signature}\"}}\n"),
         ] {
-            let utf16: Vec<u8> = written.encode_utf16().flat_map(u16::to_le_bytes).collect();
-            for bytes in [written.as_bytes(), &utf16] {
-                let line = read_line(bytes).unwrap();
-                assert_eq!(verified(&line, &address, "text").unwrap(), signature, "{written:?}");
-            }
+            let line = read_line(written.as_bytes()).unwrap();
+            assert_eq!(verified(&line, &address, "text").unwrap(), signature, "{written:?}");
         }
     }
 

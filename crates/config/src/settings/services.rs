@@ -228,7 +228,7 @@ impl Resolved {
 
 /// A profile with only such characters as a wallet shows, and with the same lines and meaning.
 pub fn portable(text: &str) -> Result<String, String> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = text.replace("\r\n", "\n");
     let shown = |c: char| match c {
         '\t' => ' ',
         '×' => 'x',

@@ -119,7 +119,7 @@ fn settings_that_could_lock_the_cluster_are_refused_in_every_layer() {
 
 #[test]
 fn layers_override_key_by_key_and_a_revision_survives_signing() {
-    let text = portable(&format!("\u{feff}# 2 ×\tcall — seen\n{PROFILE}").replace('\n', "\r\n")).unwrap();
+    let text = portable(&format!("# 2 ×\tcall — seen\n{PROFILE}").replace('\n', "\r\n")).unwrap();
     assert_eq!(text, format!("# 2 x call ? seen\n{PROFILE}"));
     assert!(portable("why = 'a — b'").is_err());
 

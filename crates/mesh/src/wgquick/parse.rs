@@ -105,7 +105,7 @@ pub fn parse(text: &str) -> Result<WgConfig, WgQuickError> {
     let mut head: Option<Head> = None;
     let mut drafts: Vec<Draft> = Vec::new();
     let mut section = Section::None;
-    for (index, raw) in text.trim_start_matches('\u{feff}').lines().enumerate() {
+    for (index, raw) in text.lines().enumerate() {
         let line = index + 1;
         let content = raw.split('#').next().unwrap_or_default().trim();
         if content.is_empty() {

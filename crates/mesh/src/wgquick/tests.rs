@@ -22,7 +22,7 @@ fn error(text: &str) -> String {
 #[test]
 fn the_text_of_an_existing_gateway_is_read() {
     let text = format!(
-        "\u{feff}[Interface]\r\n# node-10.0.0.4\r\nPrivateKey = {PRIVATE}\r\nAddress = 10.0.0.4/24\r\nListenPort = 51820\r\n\r\n\
+        "[Interface]\r\n# node-10.0.0.4\r\nPrivateKey = {PRIVATE}\r\nAddress = 10.0.0.4/24\r\nListenPort = 51820\r\n\r\n\
          [Peer]\nPublicKey={PEER_A}\nEndpoint = 192.0.2.1:51820 # first\nAllowedIPs = 10.0.0.1/32,10.0.0.11/32\n\
          PersistentKeepalive = 25\n[peer]\npublickey = {PEER_B}\nallowedips = 10.0.0.2\nPersistentKeepalive = off\n"
     );
