@@ -5,7 +5,6 @@
 mod audit;
 pub mod auth;
 pub(crate) mod command;
-mod compat;
 mod diagnosis;
 pub(crate) mod files;
 mod genesis;
@@ -42,11 +41,11 @@ use actix_web::middleware::{Next, from_fn};
 use actix_web::{
     App, Error, FromRequest, Handler, HttpMessage, HttpRequest, HttpResponse, Responder, guard, web,
 };
-use orama_actors::describe;
 use orama_actors::membership::CommonServices;
 use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::facts::Scope;
 use orama_actors::shared::supervise::Unavailable;
+use orama_failure::chain as describe;
 use orama_http::{BLOCKING_THREADS, Connections, Terms};
 use orama_protocol::AGENT_PORT;
 use orama_protocol::agent::{CommandResponse, LOG_SERVICES, NEEDS_OWNER};
@@ -79,7 +78,6 @@ use crate::agent_log::AgentLog;
 use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
 use auth::{Gate, Rejection};
-pub use compat::{Node, serve};
 
 /// The default size limit of a JSON request body, in bytes. Peer lists, statements and file pieces have
 /// their own limits.
@@ -141,7 +139,7 @@ impl NodeContext {
 }
 
 /// Binds the API to `address`, which must be an address of the WireGuard interface.
-pub(crate) fn serve_with(node: NodeContext, sources: Sources, address: Ipv4Addr) -> std::io::Result<Server> {
+pub(crate) fn serve(node: NodeContext, sources: Sources, address: Ipv4Addr) -> std::io::Result<Server> {
     if address.is_unspecified() {
         return Err(std::io::Error::other("refusing to listen on every address"));
     }

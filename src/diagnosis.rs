@@ -94,6 +94,7 @@ impl Sources {
     }
 
     /// Returns the sources for a node of which only the volume is known.
+    #[cfg(test)]
     pub(crate) fn of_volume(root: &Path) -> Self {
         Self {
             logs: Logs::at(&root.join("logs")),

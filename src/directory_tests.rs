@@ -1,8 +1,8 @@
 use std::net::Ipv4Addr;
 
-use orama_actors::registry::Registry;
-use orama_actors::revisions::{self, MeshPeers, PROFILE_TRIAL};
+use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::facts::{Identity, Member};
+use orama_actors::stand_in;
 use orama_config::settings::Document;
 use orama_config::statement::Authority;
 use orama_volume::vault::Vault;
@@ -11,7 +11,7 @@ use super::*;
 
 #[actix_web::test]
 async fn it_lists_the_nodes_on_which_the_settings_place_a_service_in_one_order() {
-    let (folder, registry) = (tempfile::tempdir().unwrap(), Registry::default());
+    let (folder, registry) = (tempfile::tempdir().unwrap(), ActorRegistry::default());
     let (root, facts, at) = (folder.path(), &registry.facts, |last: u8| Ipv4Addr::new(10, 0, 0, last));
     let text = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\nseccomp.mode = 'audit'\n\
                 landlock.tcp_bind = [9998, 8000, 8443]\ntls = { names = ['app.example'], port = 8443 }\n";
@@ -19,11 +19,11 @@ async fn it_lists_the_nodes_on_which_the_settings_place_a_service_in_one_order()
     let shipped = crate::roster::shipped(orama_policy::load_dir(root).unwrap(), None);
     Vault::at(root).create().unwrap();
     facts.set_identity(Identity { node_id: "node-10.0.0.2".into(), wg_ip: at(2), first: None });
-    facts.statements().attach(root, Authority::Gateway);
-    revisions::follow(facts, &registry.services, &shipped, root, MeshPeers(facts.clone()), PROFILE_TRIAL);
+    facts.statements.attach(root, Authority::Gateway);
+    stand_in::start_settings(facts, &registry.services, &shipped, root);
     facts.set_volume_ready(true);
     let off = Document::parse("node.'node-10.0.0.3'.services.app.run = false", &Document::default()).unwrap();
-    facts.statements().accept(off.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
+    facts.statements.accept(off.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
     // Marking the volume ready again reloads the settings, as the next boot would.
     facts.set_volume_ready(true);
     let member = |last, is_node| Member { wg_ip: at(last), node_id: format!("node-{}", at(last)), is_node };

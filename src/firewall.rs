@@ -120,7 +120,7 @@ fn listens_on(policy: &Policy) -> Vec<u16> {
 }
 
 fn alarm_text(error: FirewallError) -> String {
-    format!("{}; reboot this node", orama_actors::describe(&error))
+    format!("{}; reboot this node", orama_failure::chain(&error))
 }
 
 fn entries_of(policy: &Policy) -> Vec<Entry> {
@@ -243,9 +243,9 @@ impl Firewall {
 
 #[cfg(test)]
 mod tests {
-    use orama_actors::registry::Registry;
-    use orama_actors::revisions::{self, MeshPeers, PROFILE_TRIAL};
+    use orama_actors::registry::ActorRegistry;
     use orama_actors::shared::facts::Identity;
+    use orama_actors::stand_in;
     use orama_config::settings::Document;
     use orama_config::statement::Authority;
     use orama_volume::vault::Vault;
@@ -274,7 +274,7 @@ mod tests {
 
     #[actix_web::test]
     async fn public_ports_follow_the_stored_revision_and_the_placement() {
-        let (folder, registry) = (tempfile::tempdir().unwrap(), Registry::default());
+        let (folder, registry) = (tempfile::tempdir().unwrap(), ActorRegistry::default());
         let (root, facts) = (folder.path(), &registry.facts);
         let text = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\nseccomp.mode = 'audit'\n\
                     firewall.public_tcp = [80, 443]\n";
@@ -290,8 +290,8 @@ mod tests {
             wg_ip: [10, 0, 0, 2].into(),
             first: None,
         });
-        facts.statements().attach(root, Authority::Gateway);
-        revisions::follow(facts, &registry.services, &shipped, root, MeshPeers(facts.clone()), PROFILE_TRIAL);
+        facts.statements.attach(root, Authority::Gateway);
+        stand_in::start_settings(facts, &registry.services, &shipped, root);
 
         let own = Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1) };
         let mut filter = Filter { entries: vec![own], ..Filter::default() };
@@ -303,7 +303,7 @@ mod tests {
         facts.set_volume_ready(true);
         assert!(has(&[1, 443]));
         let off = Document::parse("services.app.run = false", &Document::default()).unwrap();
-        facts.statements().accept(off.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
+        facts.statements.accept(off.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
         // Load the volume's state again, as the next boot would.
         facts.set_volume_ready(true);
         assert!(has(&[1]));

@@ -32,12 +32,10 @@ fn main() -> ExitCode {
             let Err(error) = run(&screen, missed);
             // The line also goes into the boot record, which is the only trace of why this image did not
             // start.
-            screen.line(&orama_actors::describe(&*error));
+            screen.line(&orama_failure::chain(&*error));
             screen.terminal.finish();
         }
-        Err(error) => {
-            orama_slots::terminal::say(&format!("orama-agent: {}", orama_actors::describe(&*error)))
-        }
+        Err(error) => orama_slots::terminal::say(&format!("orama-agent: {}", orama_failure::chain(&*error))),
     }
     ExitCode::FAILURE
 }

@@ -111,7 +111,7 @@ mod tests {
             node_id: format!("node-10.0.0.{last}"),
             is_node,
         };
-        let mut node = Facts::default().node();
+        let mut node = Facts::default().node.get();
         let services = ["olric".to_owned(), "rqlite".to_owned()];
         node.members = vec![member(5, true), member(11, false)];
         let runs_on = |node_id: &str, service: &str| (node_id, service) != ("node-10.0.0.5", "olric");

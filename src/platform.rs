@@ -10,7 +10,7 @@ use std::sync::Arc;
 use ipnet::Ipv4Net;
 use orama_actors::enroll::preflight::Capacity;
 use orama_actors::health::REPORT_URL;
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::facts::Facts;
 use orama_actors::shared::ports::{Console, Launcher, Mesh, Slots};
 use orama_config::Config;
@@ -38,7 +38,7 @@ pub(crate) const RESOLV_CONF: &str = "names/resolv.conf";
 /// The machine that a node runs on. Its methods are called while the agent starts, inside the actix system.
 pub trait Platform {
     /// Starts what the machine needs while the actors work, such as feeding a watchdog.
-    fn attend(&self, registry: &Registry);
+    fn attend(&self, registry: &ActorRegistry);
     fn system(&self) -> Result<System, Failure>;
     /// Returns the disk that stores the settings needed before unlock. Without one, only `agent.toml` sets
     /// them.

@@ -4,9 +4,9 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use orama_actors::describe;
 use orama_actors::shared::ports::{Console, Mesh, MeshFailure, Power};
 use orama_actors::wg::INTERFACE;
+use orama_failure::chain as describe;
 use orama_mesh::{Backend, Interface, InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use orama_protocol::peers::Reach;
 use tokio::sync::watch;

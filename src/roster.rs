@@ -53,7 +53,7 @@ pub(crate) fn of(loaded: &Loaded, facts: &Facts) -> (Vec<Arc<Policy>>, Roster) {
 mod tests {
     use std::fs;
 
-    use orama_actors::registry::Registry;
+    use orama_actors::registry::ActorRegistry;
     use orama_actors::service::SandboxLauncher;
     use orama_actors::service::launch::LaunchThread;
     use orama_actors::services::{ServicesActor, supervise_services};
@@ -137,7 +137,7 @@ mod tests {
             fs::write(folder.path().join(format!("{name}.toml")), content).unwrap();
         }
         fs::create_dir(folder.path().join("folder.toml")).unwrap();
-        let registry = Registry::default();
+        let registry = ActorRegistry::default();
         let (policies, roster) = load(folder.path(), &registry.facts).unwrap();
         assert_eq!(roster.plans.len(), 8, "all that we ship load: {:?}", roster.refused);
         let launcher = SandboxLauncher::new(policies, registry.facts.clone(), folder.path().into()).unwrap();
@@ -156,10 +156,10 @@ mod tests {
             |_| (),
             move |_| ServicesActor::new(owned.clone(), roster.clone(), launch.clone(), links.clone()),
         ));
-        while registry.facts.services().len() < 8 + bad().len() + 1 {
+        while registry.facts.states.services().len() < 8 + bad().len() + 1 {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
-        let services = registry.facts.services();
+        let services = registry.facts.states.services();
         for (name, _, place, what) in bad() {
             let status = &services[name];
             let begin = format!("{}{place}", folder.path().join(format!("{name}.toml")).display());
@@ -175,7 +175,7 @@ mod tests {
         for name in orama_protocol::agent::LOG_SERVICES.iter().filter(|name| **name != "agent") {
             assert_eq!(services[*name].state, ServiceState::Waiting, "{name}: {}", services[*name].reason);
         }
-        let alarms = registry.facts.node().alarms;
+        let alarms = registry.facts.node.get().alarms;
         assert_eq!(alarms.iter().filter(|alarm| alarm.contains("policy refused")).count(), bad().len() + 1);
     }
 }

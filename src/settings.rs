@@ -8,10 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
-use orama_actors::describe;
 use orama_actors::shared::ports::{self, BootPartition, Console};
 use orama_config::Config;
 use orama_config::network::UplinkConfig;
+use orama_failure::chain as describe;
 use orama_slots::Slot;
 use orama_slots::disk::BootDisk;
 use orama_uplink::Uplink;

@@ -5,8 +5,8 @@ use std::fs::File;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use orama_actors::describe;
 use orama_actors::shared::ports::{SlotFailure, Slots, StandbySlot};
+use orama_failure::chain as describe;
 use orama_protocol::states::NodePhase;
 use orama_protocol::update::FailedBoot;
 use orama_release::stream::{Layout, Part};

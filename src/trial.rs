@@ -4,11 +4,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use orama_actors::boot::machine::Exit;
 use orama_actors::boot::{BootActor, ShutDown};
-use orama_actors::describe;
+use orama_actors::shared::lifecycle::machine::Exit;
 use orama_actors::shared::supervise::Link;
 use orama_actors::trials::{BootEntry, Count};
+use orama_failure::chain as describe;
 use orama_slots::boot_count::{self, Counter, Trial};
 
 /// The kernel's neighbour table.

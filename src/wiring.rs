@@ -2,7 +2,6 @@
 //! returns when the boot actor, or a supervisor that has given up, decides to reboot or power off.
 
 mod actors;
-mod compat;
 mod loops;
 mod settings;
 
@@ -31,7 +30,6 @@ use orama_wallet::Address;
 use tokio::sync::watch;
 
 use self::actors::ActorParts;
-pub use self::compat::Actors;
 use crate::api::{self, NodeContext};
 use crate::diagnosis::Sources;
 use crate::firewall::Firewall;
@@ -73,7 +71,7 @@ pub async fn run_on(
     let (end, mut ended) = watch::channel(None);
     let console: Arc<dyn Console> = screen.clone();
     facts.tasks.add(screen.terminal.task.clone());
-    platform.attend(&registry.clone().into());
+    platform.attend(&registry);
 
     let system = platform.system()?;
     let running = (system.image.slot, system.root_hash.as_str());
@@ -198,16 +196,8 @@ fn start_decisions(actors: &ActorParts, owner: Option<Address>, system: &System,
     let ActorRegistry { secrets, statements, services, facts, finalizer, restarts, .. } = &actors.registry;
     let (record, root) = (&actors.record, actors.volume.root());
     finalizer.set_up(&system.image.version, Arc::clone(&system.slots), root);
-    secrets::start_with_link(secrets, facts, services, record.clone(), root, pause, restarts);
-    statements::start_with_link(
-        statements,
-        facts,
-        (record.clone(), owner),
-        root,
-        finalizer.clone(),
-        pause,
-        restarts,
-    );
+    secrets::start(secrets, facts, services, record.clone(), root, pause, restarts);
+    statements::start(statements, facts, (record.clone(), owner), root, finalizer.clone(), pause, restarts);
 }
 
 /// Starts the update actor, the server for peers, and the loops that learn of new members from peers and copy
@@ -313,18 +303,13 @@ fn serve_gateway(actors: &ActorParts, uid: u32) {
 }
 
 /// Serves the agent's API, starting once the node has a mesh address and a token.
-pub async fn serve_api(node: api::Node) {
-    let sources = Sources::of_volume(&node.volume_root);
-    serve_api_with(node.into(), sources).await;
-}
-
-async fn serve_api_with(node: NodeContext, sources: Sources) {
+async fn serve_api(node: NodeContext, sources: Sources) {
     let mut facts = node.registry.facts.node.watch();
     let ready = facts.wait_for(|facts| facts.identity.is_some() && facts.api_token.is_some()).await;
     let Some(identity) = ready.ok().and_then(|facts| facts.identity.clone()) else { return };
     let mut said = false;
     loop {
-        match api::serve_with(node.clone(), sources.clone(), identity.wg_ip) {
+        match api::serve(node.clone(), sources.clone(), identity.wg_ip) {
             Ok(server) => {
                 tracing::info!("agent API listens on {}:{}", identity.wg_ip, orama_protocol::AGENT_PORT);
                 said = false;

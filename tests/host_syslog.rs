@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
-use orama_actors::service::log::Logs;
 use orama_actors::shared::facts::{Facts, Identity};
+use orama_actors::shared::logs::Logs;
 use orama_agent::agent_log::AgentLog;
 use orama_config::settings::{Document, Settings};
 use orama_config::statement::Authority;
@@ -143,7 +143,7 @@ async fn loki_gets_the_current_login_and_a_refused_one_raises_an_alarm() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::create_dir(folder.path().join(orama_volume::vault::AGENT_DIRECTORY)).unwrap();
     let (logs, own, facts) = (Logs::at(folder.path()), AgentLog::default(), Facts::default());
-    facts.statements().attach(folder.path(), Authority::Gateway);
+    facts.statements.attach(folder.path(), Authority::Gateway);
     orama_agent::shipping::follow(None, &logs, own.clone(), facts.clone());
     facts.set_identity(Identity { node_id: "node-7".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
     facts.set_volume_ready(true);
@@ -155,12 +155,12 @@ async fn loki_gets_the_current_login_and_a_refused_one_raises_an_alarm() {
     ] {
         let text = format!("logs = {{ url = '{url}', {keys} }}");
         let document = Document::parse(&text, &Document::default()).unwrap();
-        facts.statements().accept(document.draft("id", sequence, &[0; 32]).unwrap()).await.unwrap();
+        facts.statements.accept(document.draft("id", sequence, &[0; 32]).unwrap()).await.unwrap();
         facts.set_settings(document.strict().unwrap());
         own.push("a line".into());
         let heard = logins.wait_for(|heard| heard == login);
         tokio::time::timeout(Duration::from_secs(30), heard).await.expect(keys).unwrap();
-        let alarms = || format!("{:?}", facts.alarms());
+        let alarms = || format!("{:?}", facts.alarms.active());
         until(keys, || matching(alarms(), |text| text.contains("answered 401") == is_refused)).await;
         assert!(!alarms().contains("hunter"));
     }

@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::service::launch::LaunchThread;
 use orama_actors::service::machine::Rules;
 use orama_actors::service::reasons::Limits;
@@ -119,7 +119,7 @@ fn main() -> Result<(), Failure> {
 }
 
 async fn measure(count: usize) -> Result<(), Failure> {
-    let registry = Registry::default();
+    let registry = ActorRegistry::default();
     let logs = std::env::temp_dir();
     let launch = LaunchThread::start(Arc::new(Pipes), &logs)?;
     let console: Arc<dyn Console> = Arc::new(Silent);
@@ -145,7 +145,7 @@ async fn measure(count: usize) -> Result<(), Failure> {
 }
 
 /// Starts the services in batches, and waits until all are healthy.
-async fn start(registry: &Registry, links: &ServiceLinks) -> Result<(), Failure> {
+async fn start(registry: &ActorRegistry, links: &ServiceLinks) -> Result<(), Failure> {
     let deadline = Instant::now() + LIMIT;
     let names: Vec<&String> = links.keys().collect();
     for batch in names.chunks(BATCH) {
@@ -153,7 +153,7 @@ async fn start(registry: &Registry, links: &ServiceLinks) -> Result<(), Failure>
             links[*name].tell(Start)?;
         }
         loop {
-            let services = registry.facts.services();
+            let services = registry.facts.states.services();
             if batch.iter().all(|name| services.get(*name).is_some_and(|status| status.healthy)) {
                 break;
             }

@@ -12,7 +12,6 @@ use actix::{
 use orama_protocol::agent::{ServiceStatus, UnlockStatus, WireguardStatus};
 use orama_volume::{DataVolume, EarlyState, SealedRecord};
 
-pub use crate::compat::boot::{event, machine, press_power_button};
 use crate::custody::{CustodyActor, OPEN_LIMIT, UntilOpen};
 use crate::enroll::{EnrollActor, OpenEnrollment};
 use crate::services::{ServicesActor, StartAll, StartEarly, StopAll};

@@ -12,9 +12,7 @@ use ipnet::Ipv4Net;
 use jiff::SignedDuration;
 use orama_mesh::{MESH_NETWORK, PrivateKey};
 use orama_protocol::Redacted;
-use orama_protocol::enroll::{
-    ENROLL_PROTOCOL, GatewayMessage, NodeConfig, NodeFrame, NodeMessage, RegistrationCode,
-};
+use orama_protocol::enroll::{ENROLL_PROTOCOL, GatewayMessage, NodeConfig, NodeMessage, RegistrationCode};
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::RecoveryRequest;
 use orama_volume::vault::AgentToken;
@@ -108,7 +106,7 @@ pub struct EnrollActor {
     server: Option<ServerHandle>,
     expiry: Option<SpawnHandle>,
     socket: Option<SpawnHandle>,
-    outgoing: Option<mpsc::Sender<NodeFrame>>,
+    outgoing: Option<mpsc::Sender<NodeMessage>>,
     /// The code of the last refused configuration. The state machine passes on only the reason.
     refusal: ErrorCode,
     /// The node's WireGuard private key, generated on first use. Provisioning stores it in the early state,
@@ -262,7 +260,7 @@ impl EnrollActor {
             }
             Action::Hello => self.hello(),
             Action::Accept => self.accept(),
-            Action::Refuse(reason) => self.send_to_gateway(NodeFrame::refused(self.refusal, reason)),
+            Action::Refuse(reason) => self.send_to_gateway(NodeMessage::refused(self.refusal, reason)),
             Action::Provision => self.provision(context),
             Action::SayProvisioned => self.send_to_gateway(NodeMessage::Provisioned),
             Action::SayFailed(reason) => self.send_to_gateway(NodeMessage::Failed { reason }),
@@ -487,7 +485,7 @@ impl EnrollActor {
         self.send_to_gateway(NodeMessage::Accepted { agent_token });
     }
 
-    fn send_to_gateway(&mut self, message: impl Into<NodeFrame>) {
+    fn send_to_gateway(&mut self, message: impl Into<NodeMessage>) {
         let full = self.outgoing.as_ref().is_some_and(|outgoing| outgoing.try_send(message.into()).is_err());
         if full {
             tracing::warn!("cannot send to the gateway: its connection is stalled");

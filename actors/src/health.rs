@@ -202,7 +202,10 @@ mod tests {
         let mut actor = HealthActor::new(facts.clone(), "", "1", Instant::now());
         for cut in [3, 0] {
             actor.note(send(&format!("http://{address}/{cut}"), &actor.report().unwrap()).await);
-            assert_eq!(facts.alarms().iter().any(|it| it.text.contains("closed 3 connections")), cut > 0);
+            assert_eq!(
+                facts.alarms.active().iter().any(|it| it.text.contains("closed 3 connections")),
+                cut > 0
+            );
         }
     }
 }

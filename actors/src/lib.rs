@@ -28,16 +28,11 @@ pub mod homes;
 pub mod images;
 pub mod serving;
 
-// The links to all actors, what they share, and the items of earlier releases.
-mod compat;
+// The links to all actors, and what they share.
 pub mod registry;
 pub mod shared;
 
-pub use compat::{retire, revisions};
-pub use orama_failure::chain as describe;
-pub use registry::power_button;
-// These paths are for callers of earlier releases. The workspace imports from `shared`.
-pub use shared::{
-    admission, facts, finalize, keyring, lifecycle, logs, ports, refusals, roles, seed, shares, socket,
-    supervise,
-};
+#[cfg(feature = "stand-in")]
+pub mod stand_in;
+
+use orama_failure::chain as describe;

@@ -5,7 +5,6 @@
 pub mod power_button;
 
 use crate::boot::{self, BootActor};
-pub use crate::compat::registry::Registry;
 use crate::custody::{self, CustodyActor};
 use crate::enroll::{self, EnrollActor};
 use crate::health::HealthActor;

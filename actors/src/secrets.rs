@@ -24,7 +24,6 @@ use orama_wallet::Address;
 pub use peers::routes;
 use zeroize::Zeroizing;
 
-pub use crate::compat::secrets::{follow, start};
 use crate::custody::{Record, RecordProblem};
 use crate::describe;
 use crate::services::ServicesActor;
@@ -159,7 +158,7 @@ struct Node<'a> {
 }
 
 /// Starts the actor. `pause` is the longest time between two checks of the keyring.
-pub fn start_with_link(
+pub fn start(
     link: &Link<SecretsActor>,
     facts: &Facts,
     services: &Link<ServicesActor>,

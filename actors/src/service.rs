@@ -16,7 +16,6 @@ use orama_protocol::agent::{LastRestart, ServiceState};
 use orama_protocol::alarms::AlarmPrefix;
 use tokio::sync::{Notify, oneshot};
 
-pub use crate::compat::service::{departures, log, output, retire};
 use crate::shared::facts::{AlarmBook, Facts, LocalNode, OwnerDecisions, ServiceProfiles, ServiceStates};
 use crate::shared::ports::{Child, Console};
 use crate::shared::refusals::RefusalBook;

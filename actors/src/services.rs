@@ -17,7 +17,7 @@ use orama_protocol::statement::Body as _;
 
 use crate::service::launch::LaunchThread;
 use crate::service::tasks::{self, OrderTask};
-use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan, log};
+use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan};
 use crate::shared::facts::copies::Hold;
 use crate::shared::facts::placement::Placement;
 use crate::shared::facts::{
@@ -26,6 +26,7 @@ use crate::shared::facts::{
 };
 use crate::shared::lifecycle::BootEvent;
 use crate::shared::lifecycle::machine::{Event, Phase};
+use crate::shared::logs;
 use crate::shared::ports::Console;
 use crate::shared::supervise::{GaveUp, Link, Outlet, RestartBook};
 
@@ -612,7 +613,7 @@ impl Handler<TailLog> for ServicesActor {
             if !ready && message.name != EARLY_SERVICE {
                 return Err(TailError::Locked);
             }
-            let read = orama_runtime::blocking(move || log::tail(&path, lines, message.timestamps)).await;
+            let read = orama_runtime::blocking(move || logs::tail(&path, lines, message.timestamps)).await;
             read.unwrap_or_else(|_| Err(std::io::Error::other("the reader panicked")))
                 .map_err(|source| TailError::Read { name: message.name, source })
         };

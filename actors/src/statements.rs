@@ -20,7 +20,6 @@ use orama_wallet::Address;
 pub use peers::ask_peers;
 pub(crate) use peers::for_peers;
 
-pub use crate::compat::statements::start;
 use crate::custody::Record;
 use crate::describe;
 use crate::shared::facts::ledger::Ledger;
@@ -84,7 +83,7 @@ pub struct StatementsActor {
 impl StatementsLink for Link<StatementsActor> {}
 
 /// Starts the actor, which reads the volume on [`Load`]. `wallet` is the founder's wallet.
-pub fn start_with_link(
+pub fn start(
     link: &Link<StatementsActor>,
     facts: &Facts,
     (record, wallet): (Record, Option<Address>),

@@ -21,7 +21,6 @@ use self::machine::{Action, Event, Machine};
 pub use self::peers::{Answer, MeshPeers, Peers};
 pub use self::release::{BootEntry, Count, RELEASE_CHECK, ReleaseTrial};
 use self::turn::{Stage, Survey, is_stopped};
-pub use crate::compat::trials::start;
 use crate::services::{RestartServiceBecause, ServicesActor};
 use crate::settings::{
     self, Change, Changes, Kind, Network, Outcome, Reconcile, Run, Runs, SettingsActor, on_change,
@@ -95,7 +94,7 @@ pub struct TrialsActor<P> {
 
 /// Starts the settings actor, which reads the volume on `Load`, and the trials actor for its changes.
 /// `profile_limit` is [`PROFILE_TRIAL`] on a real node.
-pub fn start_with_links<P: Peers + 'static>(
+pub fn start<P: Peers + 'static>(
     (settings_link, trials_link): (&Link<SettingsActor>, &Link<TrialsActor<P>>),
     settings: settings::Setup,
     peers: P,

@@ -21,7 +21,7 @@ fn run(Command::Dev(command): Command) -> Result<ExitCode, Failure> {
 fn main() -> ExitCode {
     let _first = orama_config::trust::provider().install_default();
     run(Command::parse()).unwrap_or_else(|error| {
-        eprintln!("error: {}", orama_actors::describe(&*error));
+        eprintln!("error: {}", orama_failure::chain(&*error));
         ExitCode::FAILURE
     })
 }

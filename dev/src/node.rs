@@ -37,7 +37,7 @@ pub fn run(platform: &dyn Platform, settings: Result<Settings, Failure>, screen:
         Ok(End::Reboot) => REBOOT,
         Ok(End::PowerOff) => 0,
         Err(error) => {
-            screen.line(&orama_actors::describe(&*error));
+            screen.line(&orama_failure::chain(&*error));
             1
         }
     };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use nix::sys::signal::{Signal, killpg};
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::facts::Facts;
 use orama_actors::shared::ports::{Console, Launcher, SlotFailure, Slots, StandbySlot};
 use orama_agent::console::uptime_seconds;
@@ -66,7 +66,7 @@ fn settings(place: &Place, public: Ipv4Addr) -> Result<Settings, Failure> {
 }
 
 impl Platform for Unprivileged {
-    fn attend(&self, _: &Registry) {}
+    fn attend(&self, _: &ActorRegistry) {}
 
     fn system(&self) -> Result<System, Failure> {
         Ok(System {

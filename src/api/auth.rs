@@ -122,7 +122,7 @@ mod tests {
     fn after_a_rotation_the_first_token_works_only_through_the_tunnel_of_a_file() {
         let facts = Facts::default();
         facts.set_api_token(token("new", Scope::Full).unwrap());
-        facts.secrets().set_first_token(Some(Sha256::digest("first").into()));
+        facts.secrets.set_first_token(Some(Sha256::digest("first").into()));
         facts.set_operators(vec![[10, 0, 0, 254].into()]);
         let ask = |last: u8, token: &str| {
             let request = TestRequest::get()

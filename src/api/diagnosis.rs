@@ -1,7 +1,7 @@
 //! `GET /v1/agent/diagnosis?topic=TOPIC`. It changes nothing, so it also works while the node is locked.
 
 use actix_web::{HttpResponse, web};
-use orama_actors::describe;
+use orama_failure::chain as describe;
 use orama_protocol::diagnosis::Topic;
 use orama_protocol::errors::ErrorCode;
 use serde::Deserialize;

@@ -5,10 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use actix_web::{HttpResponse, web};
-use orama_actors::describe;
 use orama_actors::services::{EARLY_SERVICE, TailError};
 use orama_actors::shared::logs::search::{Cursor, Filter, Retained, json_bytes};
 use orama_actors::shared::logs::{TAIL_BYTES, retained};
+use orama_failure::chain as describe;
 use orama_protocol::agent::LogLines;
 use orama_protocol::empty_is_absent;
 use orama_protocol::errors::ErrorCode;

@@ -10,7 +10,6 @@ use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::boot::{GetStatus, NodeStatus};
 use orama_actors::update::GetUpdate;
 use orama_protocol::agent::{AgentStatus, Health, Status};
-use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::UpdateStatus;
 
 use super::list::LastList;
@@ -25,7 +24,7 @@ const FRESH: Duration = Duration::from_millis(100);
 /// The last status.
 #[derive(Default)]
 pub struct Last {
-    made: tokio::sync::Mutex<Option<(Instant, StatusWithTrials)>>,
+    made: tokio::sync::Mutex<Option<(Instant, Status)>>,
     outdated: AtomicBool,
 }
 
@@ -56,7 +55,7 @@ pub async fn status(
     };
     let mut reply = made.insert(fresh).1.clone();
     reply.source_date = request.app_data::<web::Data<Sources>>().and_then(|sources| sources.source_date);
-    match (request.query_string().strip_prefix("peers="), &mut reply.status.wireguard) {
+    match (request.query_string().strip_prefix("peers="), &mut reply.wireguard) {
         (Some("none"), interface) => *interface = None,
         (Some(digest), Some(interface)) => list.retain_unusual(digest, &mut interface.peers),
         (None, _) | (_, None) => {}
@@ -75,16 +74,17 @@ pub async fn health(node: web::Data<NodeContext>) -> HttpResponse {
     }
 }
 
-fn to_wire(node: &NodeContext, state: NodeStatus, update: Option<UpdateStatus>) -> StatusWithTrials {
+fn to_wire(node: &NodeContext, state: NodeStatus, update: Option<UpdateStatus>) -> Status {
     let known = &node.registry.facts;
     let ((custody, peers_revision), named_alarms, trials) =
         (known.keys.custody().unzip(), known.alarms.active(), known.profiles.trials());
-    // Every release of the CLI shows the reason.
     let reason = trials.iter().fold(state.reason, |reason, trial| match trial.service() {
         Some(service) => format!("{reason}; {} of {service}", trial.doing()),
         None => format!("{reason}; {}", trial.doing()),
     });
-    let status = Status {
+    let has_replica = |name: &&String| known.profiles.policy(name).is_some_and(|it| it.has_replicated_data());
+    let replicas = state.services.keys().filter(has_replica).cloned().collect();
+    Status {
         node_id: state.node_id,
         version: node.version.to_string(),
         phase: state.phase.name().into(),
@@ -114,12 +114,11 @@ fn to_wire(node: &NodeContext, state: NodeStatus, update: Option<UpdateStatus>) 
         },
         update: update.as_ref().map(ToString::to_string).unwrap_or_default(),
         os_update: update,
-    };
-    let mut reply = StatusWithTrials::new(status, trials);
-    reply.minimum_age_hours = known.node.awaited_age_hours();
-    reply.sites = known.placement.shared_sites();
-    reply.own_data = orama_actors::serving::own_data(known);
-    let has_replica = |name: &&String| known.profiles.policy(name).is_some_and(|it| it.has_replicated_data());
-    reply.replicas = reply.status.services.keys().filter(has_replica).cloned().collect();
-    reply
+        trials,
+        source_date: None,
+        minimum_age_hours: known.node.awaited_age_hours(),
+        own_data: orama_actors::serving::own_data(known),
+        replicas,
+        sites: known.placement.shared_sites(),
+    }
 }

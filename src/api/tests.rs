@@ -177,7 +177,7 @@ async fn log_names_come_from_the_list_and_lines_are_capped() {
 #[actix_web::test]
 async fn refusals_are_read_by_name_or_all_at_once() {
     let node = node_with_token(Scope::ReadOnly);
-    let refusals = node.registry.facts.refusals();
+    let refusals = &node.registry.facts.refusals;
     for (service, domain) in [("rqlite", 16), ("rqlite", 16), ("olric", 17)] {
         refusals.record(service, Call::new(41, [domain, 3, 0, 0, 0, 0]), Consequence::Errno(1));
     }
@@ -208,7 +208,7 @@ async fn refusals_are_read_by_name_or_all_at_once() {
 async fn metrics_are_text_with_bounded_labels() {
     let node = node_with_token(Scope::ReadOnly);
     for number in 0..10_000 {
-        let refusals = node.registry.facts.refusals();
+        let refusals = &node.registry.facts.refusals;
         refusals.record("rqlite", Call::new(number, [0; 6]), Consequence::Killed);
     }
     let app = App::new()

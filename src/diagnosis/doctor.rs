@@ -9,10 +9,10 @@ use std::{fs, io};
 
 use futures_util::future::join_all;
 use ipnet::Ipv4Net;
-use orama_actors::describe;
 use orama_actors::shared::facts::{ClockFault, Member};
 use orama_actors::update::{Source, client};
 use orama_actors::wg::GetWireguard;
+use orama_failure::chain as describe;
 use orama_mesh::PATH_BYTES;
 use orama_protocol::age::{self, ReleaseAge};
 use orama_protocol::agent::{WireguardPeerStatus, WireguardStatus};

@@ -5,15 +5,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use orama_actors::boot::{GetStatus, ShutDown, press_power_button};
-use orama_actors::describe;
+use orama_actors::boot::{GetStatus, ShutDown};
 use orama_actors::enroll::preflight::Capacity;
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
+use orama_actors::registry::power_button::press_power_button;
 use orama_actors::service::SandboxLauncher;
 use orama_actors::shared::facts::{ClockFault, Facts};
 use orama_actors::shared::lifecycle::machine::{Exit, Phase};
 use orama_actors::shared::ports::{Console, Launcher};
 use orama_config::Config;
+use orama_failure::chain as describe;
 use orama_policy::Policy;
 use orama_slots::disk::BootDisk;
 use orama_uplink::UplinkStatus;
@@ -48,7 +49,7 @@ pub struct Hardware {
 }
 
 impl Platform for Hardware {
-    fn attend(&self, registry: &Registry) {
+    fn attend(&self, registry: &ActorRegistry) {
         attend(registry, Path::new("/dev/watchdog"), Path::new(button::DEVICES));
         orama_runtime::spawn("boot-memory", release_memory_after_boot(registry.facts.clone()));
     }
@@ -125,7 +126,7 @@ impl Platform for Hardware {
 }
 
 /// Starts the tasks of PID 1: the watchdog, reaping orphans, the power button and Ctrl-Alt-Del.
-fn attend(registry: &Registry, watchdog: &'static Path, buttons: &'static Path) {
+fn attend(registry: &ActorRegistry, watchdog: &'static Path, buttons: &'static Path) {
     let (tasks, all) = (&registry.facts.tasks, registry.clone());
     tasks.until_done("watchdog", async move || {
         let mut watchdog = match Watchdog::arm(watchdog) {
@@ -174,7 +175,7 @@ fn follow_network(
     tasks.forever("clock", async move || clock.keep(uplink.clone(), facts.clone(), console.clone()).await);
 }
 
-async fn attend_power_button(registry: Registry, devices: &Path) {
+async fn attend_power_button(registry: ActorRegistry, devices: &Path) {
     if let Err(error) = button::pressed(devices).await {
         return tracing::info!("cannot watch the power button: {error}");
     }

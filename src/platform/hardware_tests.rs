@@ -16,7 +16,7 @@ impl Console for Quiet {
 
 #[actix::test]
 async fn every_loop_of_the_hardware_recovers_from_a_panic() {
-    let (registry, folder) = (Registry::default(), tempfile::tempdir().unwrap());
+    let (registry, folder) = (ActorRegistry::default(), tempfile::tempdir().unwrap());
     let [watchdog, buttons, button] =
         ["watchdog", "", "event0"].map(|name| &*folder.path().join(name).leak());
     fs::write(watchdog, "").unwrap();
@@ -36,7 +36,7 @@ async fn every_loop_of_the_hardware_recovers_from_a_panic() {
     let is_fed = || fs::read(watchdog).unwrap() == [0];
     until("the first feeding", is_fed).await;
     fs::write(watchdog, "").unwrap();
-    let tasks = registry.facts.tasks().all();
+    let tasks = registry.facts.tasks.all();
     assert_eq!(tasks.len(), 6);
     for task in &tasks {
         task.inject_panic();

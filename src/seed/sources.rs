@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use orama_actors::describe;
 use orama_actors::shared::ports::Console;
 use orama_actors::shared::seed::Seeds;
 use orama_config::network::{Mode, UplinkConfig};
 use orama_config::review::Review;
 use orama_config::seed::{FILE, LIMIT_BYTES, Seed};
+use orama_failure::chain as describe;
 use orama_slots::Device;
 use orama_slots::drive::Drive;
 

@@ -153,7 +153,7 @@ impl Machine {
         if !may_run {
             said.line("HELD");
         }
-        facts.alarms().iter().for_each(|alarm| said.line(&format!("ALARM {}", alarm.text)));
+        facts.alarms.active().iter().for_each(|alarm| said.line(&format!("ALARM {}", alarm.text)));
         Boot { config, network, said: said.0.borrow().clone() }
     }
 

@@ -28,7 +28,7 @@ fn settings_come_from_a_verified_previous_slot_only_and_then_from_a_real_boot_pa
     let boot = || {
         let (mut config, facts): (Config, _) = (toml::from_str(OWNER).unwrap(), Facts::default());
         Keeper::boot(Some(&*esp), &mut config, &Default::default(), &facts, &Quiet);
-        (config.network.interface, facts.node().alarms)
+        (config.network.interface, facts.node.get().alarms)
     };
     assert_eq!(boot(), (Some("previous0".into()), vec![]));
 

@@ -150,7 +150,7 @@ impl ActorParts {
         self.registry.facts.tasks.forever(path, async move || {
             match first.take().unwrap_or_else(|| AgentSocket::bind(&socket, uid)) {
                 Ok(socket) => socket.serve(line_limit, answer.clone()).await,
-                Err(error) => facts.alarms.raise_until_reboot(&orama_actors::describe(&error)),
+                Err(error) => facts.alarms.raise_until_reboot(&orama_failure::chain(&error)),
             }
         });
     }

@@ -86,7 +86,7 @@ pub fn start_api(actors: &ActorParts, node: NodeContext, sources: Sources) {
     let policy = Policy { intensity: INTENSITY, gives_up: true, ..Policy::FOREVER };
     let (task, reboot) = (actors.registry.facts.tasks.add(Task::new("api", policy)), actors.escalate());
     orama_runtime::spawn("api", async move {
-        let serve = || super::serve_api_with(node.clone(), sources.clone());
+        let serve = || super::serve_api(node.clone(), sources.clone());
         task.supervise(serve).await.unwrap_or_else(reboot);
     });
 }

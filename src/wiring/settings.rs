@@ -32,8 +32,8 @@ impl ActorParts {
             Network::new(Rc::new(Interface(uplink)), self.console.clone(), registry.wg.clone(), limit)
         };
         (settings.partition, settings.network) = (partition, uplink.map(network));
-        let (links, peers) = ((&registry.settings, &registry.trials), MeshPeers(facts.clone()));
-        trials::start_with_links(links, settings, peers, timings.profile_trial, release, &registry.restarts);
+        let (links, peers) = ((&registry.settings, &registry.trials), MeshPeers::from(facts));
+        trials::start(links, settings, peers, timings.profile_trial, release, &registry.restarts);
     }
 
     /// Returns the trial of the running release, or `None` if it is not on trial.

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::facts::{ApiToken, Facts, Identity, Scope};
 use orama_actors::shared::ports::{Child, Console, LaunchFailure, Launcher, Mesh, MeshFailure};
 use orama_actors::unlock::{Keeper, NodeSetup, Provision};
@@ -32,7 +32,7 @@ const TOKEN: &str = "0123456789abcdef";
 struct Machine {
     folder: tempfile::TempDir,
     address: [u8; 4],
-    registry: OnceCell<Registry>,
+    registry: OnceCell<ActorRegistry>,
     screen: Arc<Screen>,
     is_on_trial: bool,
 }
@@ -103,7 +103,7 @@ impl orama_actors::shared::ports::Slots for Slots {
 }
 
 impl Platform for Machine {
-    fn attend(&self, registry: &Registry) {
+    fn attend(&self, registry: &ActorRegistry) {
         self.registry.get_or_init(|| registry.clone());
     }
 
@@ -199,7 +199,7 @@ impl Machine {
             .facts
             .set_api_token(ApiToken { digest: Sha256::digest(TOKEN).into(), scope: Scope::ReadOnly });
         self.get("/v1/agent/metrics").await;
-        [registry.facts.tasks().all(), registry.restarts.tasks().all()].concat()
+        [registry.facts.tasks.all(), registry.restarts.tasks().all()].concat()
     }
 
     async fn get(&self, path: &str) -> String {
@@ -305,8 +305,10 @@ async fn a_failing_log_shipper_raises_an_alarm_and_a_failing_api_reboots() {
             machine.panic(named("log-shipping")).await;
         }
         let facts = &machine.registry.get().unwrap().facts;
-        until("the alarm", || facts.alarms().iter().any(|it| it.text.contains("log-shipping keeps failing")))
-            .await;
+        until("the alarm", || {
+            facts.alarms.active().iter().any(|it| it.text.contains("log-shipping keeps failing"))
+        })
+        .await;
         assert_eq!(machine.doctor(named("log-shipping")).await, CheckResult::Failed);
         reached_api.set(()).unwrap();
         loop {
@@ -329,7 +331,7 @@ async fn actors_that_follow_statements_keep_failing_without_a_reboot() {
                 machine.panic(task).await;
             }
             let text = format!("{name} keeps failing");
-            until("the alarm", || facts.alarms().iter().any(|it| it.text.contains(&text))).await;
+            until("the alarm", || facts.alarms.active().iter().any(|it| it.text.contains(&text))).await;
         }
     };
     tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
@@ -355,15 +357,15 @@ async fn statements_and_settings_are_loaded_before_the_volume_is_ready() {
     let machine = Machine::new();
     let test = async {
         let tasks = machine.tasks().await;
-        let Registry { facts, .. } = machine.registry.get().unwrap();
+        let ActorRegistry { facts, .. } = machine.registry.get().unwrap();
         // After five panics the settings actor is down for most of a second, and the volume must wait for it.
         let settings = tasks.iter().find(|task| task.name() == "settings").unwrap();
         for _ in 0..5 {
             machine.panic(settings).await;
         }
         machine.provision().await;
-        assert_eq!((settings.status().state, facts.node().volume_ready), (State::Running, true));
-        assert_eq!(facts.statements().release().await.unwrap().unwrap().version, "1.0.0");
+        assert_eq!((settings.status().state, facts.node.get().volume_ready), (State::Running, true));
+        assert_eq!(facts.statements.release().await.unwrap().unwrap().version, "1.0.0");
     };
     tokio::select! { biased; end = machine.run() => panic!("{end:?}"), () = test => {} }
 }
@@ -378,7 +380,7 @@ async fn a_node_leaves_although_the_request_loses_its_connection() {
         machine.provision().await;
         // A new boot actor finds the mounted volume, and starts the services.
         machine.panic(tasks.iter().find(|task| task.name() == "boot").unwrap()).await;
-        until("the services", || registry.facts.node().phase.may_run_services()).await;
+        until("the services", || registry.facts.node.get().phase.may_run_services()).await;
         let node = crate::api::NodeContext { registry: registry.clone().into(), ..crate::api::tests::node() };
         drop(crate::api::command::carry_out_leave(&node, true).now_or_never());
         until("the reboot of the erased node", || false).await;

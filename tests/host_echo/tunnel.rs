@@ -98,7 +98,8 @@ fn the_mesh_fits_the_path_and_an_overlap_raises_an_alarm() {
         let (facts, console) = (Facts::default(), Arc::new(Stdout) as Arc<dyn Console>);
         let mesh = Arc::new(Wireguard::on(Backend::Userspace, Firewall::default()));
         let uplink = bring_up_uplink(network("dns = ['10.0.0.2']"), &["eth0"], &mesh, &facts, &console);
-        until("the alarm", || facts.alarms().iter().any(|alarm| alarm.name == "network-overlap")).await;
+        until("the alarm", || facts.alarms.active().iter().any(|alarm| alarm.name == "network-overlap"))
+            .await;
 
         // As on Azure, where the link's MTU is 1500.
         lose_above(1400);
@@ -109,6 +110,6 @@ fn the_mesh_fits_the_path_and_an_overlap_raises_an_alarm() {
         uplink.apply(network("mtu = 1300"));
         until("the lower MTU", || run("ip link show orama0").contains(" mtu 1240 ")).await;
         exchange(&listener);
-        assert!(facts.alarms().is_empty());
+        assert!(facts.alarms.active().is_empty());
     });
 }

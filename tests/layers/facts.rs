@@ -1,9 +1,9 @@
-//! Rules for the actors that the compiler cannot hold: the agent writes facts only through publishers and reads
-//! them through their subjects, no actor keeps all of them, and no message fails with a bare string.
+//! Rules for the actors that the compiler cannot hold: the agent writes facts only through publishers,
+//! no actor keeps all of them, and no message fails with a bare string.
 
 use super::{code, sources};
 
-const RELEASED_METHODS: &str = "actors/src/shared/facts/released.rs";
+const SETTERS: &str = "actors/src/shared/facts/stand_in.rs";
 
 /// Returns the path and text of each source of the agent and its actors, without their tests.
 fn product_sources() -> impl Iterator<Item = (String, String)> {
@@ -14,19 +14,14 @@ fn product_sources() -> impl Iterator<Item = (String, String)> {
     })
 }
 
-/// Returns the names of the methods that `Facts` keeps for callers of earlier releases.
-fn released_methods() -> Vec<String> {
-    let (_, released) =
-        product_sources().find(|(path, _)| path == RELEASED_METHODS).expect("the file exists");
-    released.split("pub fn ").skip(1).filter_map(|rest| Some(rest.split_once('(')?.0.to_owned())).collect()
-}
-
+/// Test images are compiled with the feature `stand-in`, so only a release's build would find such a call.
 #[test]
 fn the_agent_calls_no_setter_that_bypasses_a_publisher() {
-    let mut setters = released_methods();
-    setters.retain(|name| name.starts_with("set_") || name.ends_with("_alarm"));
-    assert!(setters.iter().any(|name| name == "set_api_token"), "this test misreads {RELEASED_METHODS}");
-    for (path, text) in product_sources().filter(|(path, _)| path != RELEASED_METHODS) {
+    let (_, source) = product_sources().find(|(path, _)| path == SETTERS).expect("the file exists");
+    let setters =
+        Vec::from_iter(source.split("pub fn ").skip(1).filter_map(|rest| Some(rest.split_once('(')?.0)));
+    assert!(setters.contains(&"set_api_token"), "this test misreads {SETTERS}");
+    for (path, text) in product_sources().filter(|(path, _)| path != SETTERS) {
         let code = code(&text);
         let called = setters.iter().find(|name| code.contains(&format!(".{name}(")));
         assert_eq!(called, None, "{path} must use the method that takes a publisher or an alarm's name");
@@ -34,12 +29,9 @@ fn the_agent_calls_no_setter_that_bypasses_a_publisher() {
 }
 
 #[test]
-fn facts_are_reached_through_their_subjects() {
-    let methods = released_methods();
-    for (path, text) in product_sources().filter(|(path, _)| !path.starts_with("actors/src/compat/")) {
-        let code = String::from_iter(code(&text).split_whitespace()).replace("facts()", "facts");
-        let called = methods.iter().find(|name| code.contains(&format!("facts.{name}(")));
-        assert_eq!(called, None, "{path} must call the method of the subject");
+fn no_actor_keeps_all_facts() {
+    for (path, text) in product_sources() {
+        let code = String::from_iter(code(&text).split_whitespace());
         let keeps_all = path.starts_with("actors/")
             && path != "actors/src/services/supervised.rs"
             && (code.contains("self.facts") || code.contains(".links.facts"));

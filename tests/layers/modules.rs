@@ -119,8 +119,6 @@ fn imports(modules: &BTreeMap<Path, String>) -> Imports {
         let targets = paths(code).into_iter().map(|path| resolve(&uses, name, &path, 3));
         imports.extend(targets.filter(|target| !target.is_empty()).map(|target| (name.clone(), target)));
     }
-    // A module re-exports its released items from `compat`, which may use anything.
-    imports.retain(|(from, to)| from[0] != "compat" && to[0] != "compat");
     imports
 }
 
@@ -204,7 +202,7 @@ fn the_image_builders_imports_form_no_cycle() {
 
 #[test]
 fn each_top_level_module_of_the_actors_is_an_actor_in_the_registry() {
-    const OTHERS: [&str; 8] = ["compat", "held", "homes", "images", "lib", "registry", "serving", "shared"];
+    const OTHERS: [&str; 8] = ["held", "homes", "images", "lib", "registry", "serving", "shared", "stand_in"];
     let sources = BTreeMap::from_iter(sources());
     let registry = &sources["actors/src/registry.rs"];
     for (path, text) in &sources {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::ports::Console;
 use orama_actors::shared::supervise::{INTENSITY, supervise};
 use orama_actors::unlock::{
@@ -104,8 +104,8 @@ fn guardians(
     })
 }
 
-fn unlocker(base: &std::path::Path) -> Result<(Registry, Arc<dyn DataVolume>), Failure> {
-    let registry = Registry::default();
+fn unlocker(base: &std::path::Path) -> Result<(ActorRegistry, Arc<dyn DataVolume>), Failure> {
+    let registry = ActorRegistry::default();
     let volume: Arc<dyn DataVolume> = Arc::new(DirectoryVolume::power_on(base)?);
     let settings = UnlockSettings { guardian_port: PORT, owner: None };
     let (of_node, of_volume) = (registry.clone(), Arc::clone(&volume));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ipnet::Ipv4Net;
 use orama_mesh::{PeerConfig, PrivateKey, PublicKey as WireguardPublic};
 use orama_protocol::Redacted;
-use orama_protocol::enroll::{Admission, NodeFrame, NodeMessage};
+use orama_protocol::enroll::{Admission, NodeMessage};
 use orama_protocol::recovery::{RECOVERY_ANSWER_INFO, RecoveryAnswer, RecoveryRequest};
 use orama_volume::uuid_text;
 use orama_wallet::invite::InviteSignature;
@@ -170,7 +170,7 @@ pub(super) struct RecoveryKeySender {
     wish: ValidRecoveryRequest,
     node: WireguardPublic,
     answer: RecoveryAnswer,
-    outgoing: Option<mpsc::Sender<NodeFrame>>,
+    outgoing: Option<mpsc::Sender<NodeMessage>>,
     kept: oneshot::Receiver<()>,
 }
 
@@ -180,7 +180,7 @@ impl RecoveryKeySender {
         wish: ValidRecoveryRequest,
         own: &PrivateKey,
         answer: RecoveryAnswer,
-        outgoing: Option<mpsc::Sender<NodeFrame>>,
+        outgoing: Option<mpsc::Sender<NodeMessage>>,
         kept: oneshot::Receiver<()>,
     ) -> Self {
         Self { wish, node: own.public(), answer, outgoing, kept }

@@ -163,7 +163,7 @@ async fn handed_out(connected: bool, kept: Option<bool>) -> (Result<(), String>,
     }
     answerer.hand_out(given).await;
     let opened = said.try_recv().ok().map(|frame| {
-        let NodeMessage::Recovery { answer } = frame.message else { panic!("{frame:?}") };
+        let NodeMessage::Recovery { answer } = frame else { panic!("{frame:?}") };
         assert!(answer.len() < orama_protocol::recovery::RECOVERY_ANSWER_LIMIT_BYTES);
         let info = [RECOVERY_ANSWER_INFO, own.public().as_bytes(), operator.public().as_bytes()].concat();
         let text = open_between(&operator.agree(&own.public()).unwrap(), &info, &answer).unwrap();

@@ -7,7 +7,7 @@ use actix_web::http::header::{DATE, HttpDate};
 use awc::ws::{CloseCode, Frame, Message};
 use futures_util::{SinkExt, StreamExt};
 use orama_mesh::PrivateKey;
-use orama_protocol::enroll::{ENROLL_FRAME_LIMIT_BYTES, ENROLL_SOCKET_PATH, GatewayMessage, NodeFrame};
+use orama_protocol::enroll::{ENROLL_FRAME_LIMIT_BYTES, ENROLL_SOCKET_PATH, GatewayMessage, NodeMessage};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -55,7 +55,7 @@ pub fn credential(key: &PrivateKey) -> Zeroizing<String> {
 pub async fn run_socket(
     client: &awc::Client,
     (gateway_url, credential): (&str, &str),
-    outgoing: &mut mpsc::Receiver<NodeFrame>,
+    outgoing: &mut mpsc::Receiver<NodeMessage>,
     mut heard: impl FnMut(SocketEvent),
 ) -> String {
     let url = format!("{}{ENROLL_SOCKET_PATH}", gateway_url.trim_end_matches('/'));
@@ -142,7 +142,7 @@ fn parse(text: &[u8]) -> Result<GatewayMessage, String> {
     })
 }
 
-fn encode(message: &NodeFrame) -> Result<Zeroizing<String>, serde_json::Error> {
+fn encode(message: &NodeMessage) -> Result<Zeroizing<String>, serde_json::Error> {
     serde_json::to_string(message).map(Zeroizing::new)
 }
 

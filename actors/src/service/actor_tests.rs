@@ -14,7 +14,7 @@ use orama_protocol::agent::ServiceStatus;
 use orama_testing::wait::{eventually, matching, until};
 
 use super::*;
-use crate::registry::Registry;
+use crate::registry::ActorRegistry;
 use crate::services::{
     OrderError, RefusedService, RestartService, Roster, ServicesActor, StartAll, StopAll, StopService,
     Supervised, TailError, TailLog,
@@ -167,7 +167,7 @@ fn plan(name: &str, after: &[&str]) -> ServicePlan {
 }
 
 struct House {
-    registry: Registry,
+    registry: ActorRegistry,
     console: Arc<Breaking>,
     walls: Arc<TestBox>,
     logs: tempfile::TempDir,
@@ -196,16 +196,17 @@ fn house_with(
     launcher: Arc<dyn Launcher>,
     walls: Arc<TestBox>,
 ) -> House {
-    let registry = Registry::default();
+    let registry = ActorRegistry::default();
     let facts = &registry.facts;
     facts.set_identity(Identity { node_id: "node-10.0.0.4".into(), wg_ip: Ipv4Addr::LOCALHOST, first: None });
     facts.set_phase(phase, "");
     facts.set_volume_ready(volume_ready);
     let logs = tempfile::tempdir().unwrap();
     let (early, facts) = (logs.path().join("early"), registry.facts.clone());
-    let places = log::Logs::with_early(logs.path(), &early, move || facts.node().volume_ready);
+    let places =
+        crate::shared::logs::Logs::with_early(logs.path(), &early, move || facts.node.get().volume_ready);
     let launch = LaunchThread::start_with(launcher, places).unwrap();
-    registry.facts.refusals().open(&[], launch.logs().clone());
+    registry.facts.refusals.open(&[], launch.logs().clone());
     let refused = vec![RefusedService { name: "coredns".into(), reason: "line 3: no such key".into() }];
     let roster = Roster { plans: plans.into_iter().map(Arc::new).collect(), refused };
     let console = Arc::new(Breaking::default());
@@ -228,7 +229,7 @@ fn house_with(
 
 impl House {
     async fn wait(&self, service: &str, what: impl Fn(&ServiceStatus) -> bool) -> ServiceStatus {
-        let status = || self.registry.facts.services().get(service).cloned().map(Box::new);
+        let status = || self.registry.facts.states.services().get(service).cloned().map(Box::new);
         *until(service, || matching(status(), |status| status.as_deref().is_some_and(&what))).await.unwrap()
     }
 
@@ -259,10 +260,10 @@ async fn a_service_that_is_one_on_all_nodes_waits_until_the_others_are_known() {
     let joins = ServicePlan { joins: true, ..plan("rqlite", &[]) };
     let house = house(vec![joins, plan("olric", &[])], &[("rqlite", sleep), ("olric", sleep)]);
     let facts = &house.registry.facts;
-    facts.set_identity(Identity { first: Some(false), ..facts.node().identity.unwrap() });
+    facts.set_identity(Identity { first: Some(false), ..facts.node.get().identity.unwrap() });
     house.start().await;
     house.running("olric").await;
-    assert!(facts.services().get("rqlite").is_none_or(|status| status.state == ServiceState::Waiting));
+    assert!(facts.states.services().get("rqlite").is_none_or(|status| status.state == ServiceState::Waiting));
     facts.set_listed();
     assert_eq!(house.running("rqlite").await.restarts, 0);
     house.stop_all().await;
@@ -282,9 +283,9 @@ async fn a_new_node_starts_no_service_that_its_settings_place_elsewhere() {
     let house = house_in(BootPhase::Running, false, plans.into(), &names.map(|name| (name, sleep)));
     let (facts, volume) = (&house.registry.facts, tempfile::tempdir().unwrap());
     orama_volume::vault::Vault::at(volume.path()).create().unwrap();
-    facts.statements().attach(volume.path(), Authority::Gateway);
+    facts.statements.attach(volume.path(), Authority::Gateway);
     facts.set_volume_ready(true);
-    facts.set_identity(Identity { first: Some(false), ..facts.node().identity.unwrap() });
+    facts.set_identity(Identity { first: Some(false), ..facts.node.get().identity.unwrap() });
     let place = |revision, runs_job| {
         let placed = [("a-job", runs_job), ("a-server", true)];
         let control_plane = placed.map(|(name, runs)| (name.into(), (runs, Default::default()))).into();
@@ -292,13 +293,14 @@ async fn a_new_node_starts_no_service_that_its_settings_place_elsewhere() {
             .placement
             .publish(Publisher::for_test(), Placement { revision, control_plane, ..Placement::default() });
     };
-    let has_started = |name| facts.services().get(name).is_some_and(|it| it.state != ServiceState::Waiting);
+    let has_started =
+        |name| facts.states.services().get(name).is_some_and(|it| it.state != ServiceState::Waiting);
     place(0, true);
     house.start().await;
     house.running("pinned").await;
     assert!(!has_started("a-job"), "it started before the settings came");
 
-    facts.statements().accept(Document::default().draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
+    facts.statements.accept(Document::default().draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
     facts.set_listed();
     house.running("joins").await;
     assert!(!has_started("a-job"), "it started before the settings were applied");
@@ -325,17 +327,17 @@ async fn services_start_in_order_and_stop_with_their_processes() {
     house.running("olric").await;
     house.wait("rqlite", |status| status.state == ServiceState::Starting && status.pid.is_some()).await;
     assert_eq!(
-        house.registry.facts.services()["gateway"].state,
+        house.registry.facts.states.services()["gateway"].state,
         ServiceState::Waiting,
         "it waits for the first to be ready"
     );
     let ready = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     let pid = house.running("rqlite").await.pid.unwrap();
     house.running("gateway").await;
-    assert_eq!(house.registry.facts.services()["coredns"].state, ServiceState::Refused);
+    assert_eq!(house.registry.facts.states.services()["coredns"].state, ServiceState::Refused);
     assert!(house.console.lines.lock().unwrap().contains(&"service rqlite running".to_owned()));
     house.stop_all().await;
-    let services = house.registry.facts.services();
+    let services = house.registry.facts.states.services();
     assert!(
         ["rqlite", "olric", "gateway"].iter().all(|name| services[*name].state == ServiceState::Stopped),
         "{services:?}"
@@ -347,7 +349,7 @@ async fn services_start_in_order_and_stop_with_their_processes() {
     house.start().await;
     house.running("olric").await;
     house.wait("rqlite", |status| status.state == ServiceState::Starting && status.pid.is_some()).await;
-    assert_eq!(house.registry.facts.services()["gateway"].state, ServiceState::Stopped);
+    assert_eq!(house.registry.facts.states.services()["gateway"].state, ServiceState::Stopped);
     let _ready = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
     house.running("gateway").await;
     house.stop_all().await;
@@ -367,7 +369,7 @@ async fn only_the_gateway_starts_before_the_registry_is_ready() {
     );
     house.start().await;
     house.running("gateway").await;
-    let services = house.registry.facts.services();
+    let services = house.registry.facts.states.services();
     assert!(services["registry"].pid.is_some());
     assert_eq!(
         ["registry", "other"].map(|name| services[name].state),
@@ -396,7 +398,7 @@ async fn a_service_that_keeps_ending_is_given_up_and_its_words_are_kept() {
     let status = house.wait("ipfs", |status| status.state == ServiceState::Failed).await;
     assert!(status.reason.contains("failed 3 times within 60 s, last: ended"), "{}", status.reason);
     assert_eq!(status.restarts, 2);
-    let alarms = house.registry.facts.node().alarms;
+    let alarms = house.registry.facts.node.get().alarms;
     assert!(alarms.iter().any(|alarm| alarm.starts_with("service ipfs given up")), "{alarms:?}");
     eventually("all 18 lines", async || house.tail("ipfs", 100).await.unwrap().lines().count() == 18).await;
     assert_eq!(house.tail("ipfs", 2).await.unwrap(), "4\n5\n");
@@ -429,7 +431,7 @@ async fn stopped_services_stay_stopped_when_the_services_actor_restarts() {
     // The reload is queued behind any start that the restarted actor has sent, and reports the state.
     let reload = house.registry.services.ask(crate::services::ReloadService { name: "olric".into() });
     assert!(matches!(reload.await.unwrap(), Err(OrderError::NotReloaded { .. })));
-    assert_eq!(house.registry.facts.services()["olric"].state, ServiceState::Stopped);
+    assert_eq!(house.registry.facts.states.services()["olric"].state, ServiceState::Stopped);
 }
 
 #[actix::test]
@@ -466,7 +468,11 @@ async fn a_paused_service_is_continued_so_that_it_can_use_its_grace() {
     kill(Pid::from_raw(pid.cast_signed()), Signal::SIGSTOP).unwrap();
     until("the pause", || watching::is_stopped(pid)).await;
     house.stop_all().await;
-    assert_eq!(house.registry.facts.services()["olric"].reason, "the test is over", "it was not killed");
+    assert_eq!(
+        house.registry.facts.states.services()["olric"].reason,
+        "the test is over",
+        "it was not killed"
+    );
 }
 
 /// Otherwise the pending `StopAll` would resume weeks later, when the service that it still waits for stops

@@ -40,7 +40,7 @@ async fn prepare_steps_come_first_and_speak_into_the_log() {
     house.running("olric").await;
     let said = house.log_has("olric", "three").await.replace("[agent] started\n", "");
     assert_eq!(said, "one\nthree\n", "the second had nothing to do");
-    assert_eq!(house.registry.facts.services()["olric"].restarts, 0);
+    assert_eq!(house.registry.facts.states.services()["olric"].restarts, 0);
     house.stop_all().await;
 }
 
@@ -95,7 +95,7 @@ async fn a_service_says_itself_when_it_is_ready() {
         let _ = service.send_to(b"STATUS=busy", &path);
     }
     house.stop_all().await;
-    assert_eq!(house.registry.facts.services()["olric"].state, ServiceState::Stopped);
+    assert_eq!(house.registry.facts.states.services()["olric"].state, ServiceState::Stopped);
 }
 
 #[actix::test]
@@ -113,7 +113,7 @@ async fn reload_is_a_signal_for_what_runs_and_has_one() {
     let unable = house.reload("ipfs").await.unwrap_err();
     assert!(unable.to_string().contains("no [reload] section"), "{unable}");
     assert_eq!(house.reload("nothing").await, Err(OrderError::Unknown("nothing".into())));
-    assert_eq!(house.registry.facts.services()["olric"].restarts, 0);
+    assert_eq!(house.registry.facts.states.services()["olric"].restarts, 0);
     house.stop_all().await;
     let late = house.reload("olric").await.unwrap_err();
     assert!(late.to_string().contains("it is stopped, and only a running service"), "{late}");
@@ -167,7 +167,7 @@ async fn what_the_kernel_cannot_hold_is_in_the_status_and_one_alarm() {
         house.wait(service, |status| status.state == ServiceState::Running && status.reason == said).await;
     }
     let alarm = "services are less confined than their profiles say: the kernel lacks tcp_bind";
-    assert_eq!(house.registry.facts.node().alarms, [alarm]);
+    assert_eq!(house.registry.facts.node.get().alarms, [alarm]);
     house.stop_all().await;
 }
 
@@ -176,7 +176,7 @@ async fn a_refusal_is_told_once_counted_always_and_outlives_the_actor() {
     let house = house(vec![plan("olric", &[])], &[("olric", SLEEP)]);
     house.start().await;
     let pid = house.running("olric").await.pid.unwrap();
-    let refusals = house.registry.facts.refusals().clone();
+    let refusals = house.registry.facts.refusals.clone();
     let watcher = std::thread::spawn(move || {
         for _ in 0..5000 {
             refusals.record("olric", Call::new(41, [16, 3, 0, 0, 0, 0]), Consequence::Killed);
@@ -190,9 +190,9 @@ async fn a_refusal_is_told_once_counted_always_and_outlives_the_actor() {
     assert_eq!(status.pid, None, "it has ended");
     assert!(status.reason.starts_with("killed for calling socket("), "{}", status.reason);
     assert_eq!(status.refusals, 5000);
-    let answer = house.registry.facts.refusals().read(Some("olric"));
+    let answer = house.registry.facts.refusals.read(Some("olric"));
     assert_eq!((answer.refusals.len(), answer.refusals[0].count), (1, 5000));
-    assert!(house.registry.facts.refusals().read(Some("gateway")).refusals.is_empty());
+    assert!(house.registry.facts.refusals.read(Some("gateway")).refusals.is_empty());
     // The recorded kill must not be blamed for the exit of the next run.
     let pid = house.wait("olric", |status| status.state == ServiceState::Running).await.pid.unwrap();
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGSYS).unwrap();
@@ -212,7 +212,7 @@ async fn a_log_is_bounded_and_readable_while_a_service_writes_hard() {
     let read = async || {
         let text = house.tail("olric", 100).await.unwrap();
         for note in 0..3 {
-            house.registry.facts.refusals().record("olric", Call::new(note, [0; 6]), Consequence::Runs);
+            house.registry.facts.refusals.record("olric", Call::new(note, [0; 6]), Consequence::Runs);
         }
         let lines: Vec<&str> = text.lines().collect();
         let whole = &lines[..lines.len().saturating_sub(1)];

@@ -64,8 +64,8 @@ impl Node {
         let sleep: &[&str] = &["/bin/sleep", "60"];
         let programs = ["app", "shop", "front"].map(|name| (name, sleep));
         let house = house_in(BootPhase::Running, false, vec![plan("app", &[])], &programs);
-        let Registry { facts, services, .. } = &house.registry;
-        facts.statements().attach(volume.path(), Authority::Gateway);
+        let ActorRegistry { facts, services, .. } = &house.registry;
+        facts.statements.attach(volume.path(), Authority::Gateway);
         facts.membership.edit_machines(|machines| machines.own_key = Some("key".into()));
         facts.set_listed();
         let (text, signers) = (profile("app", uid, ""), vec![key(signer).public_key().address().to_string()]);
@@ -117,9 +117,9 @@ impl Node {
     }
 
     async fn hears_document(&self, document: &Document) {
-        let sequence = self.facts().statements().statement("settings").map_or(1, |it| it.sequence + 1);
-        self.facts().statements().accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
-        until("the settings", || self.facts().profiles_in_use()["app"].sequence == sequence).await;
+        let sequence = self.facts().statements.statement("settings").map_or(1, |it| it.sequence + 1);
+        self.facts().statements.accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
+        until("the settings", || self.facts().profiles.in_use()["app"].sequence == sequence).await;
     }
 
     async fn pid(&self, service: &str) -> u32 {
@@ -127,9 +127,9 @@ impl Node {
     }
 
     async fn refusal(&self) -> String {
-        let in_use = || self.facts().profiles_in_use().remove("shop");
+        let in_use = || self.facts().profiles.in_use().remove("shop");
         until("a refusal", || in_use().is_some_and(|it| it.change == ProfileChange::Refused)).await;
-        assert!(!self.facts().runs_here("shop") && self.facts().profiles.policies().len() == 1);
+        assert!(!self.facts().placement.runs_here("shop") && self.facts().profiles.policies().len() == 1);
         assert!(!self.has_actor("shop") && self.alarms() == ["profile-shop"], "{:?}", self.alarms());
         in_use().unwrap().detail.unwrap()
     }
@@ -150,12 +150,13 @@ impl Node {
     }
 
     fn alarms(&self) -> Vec<String> {
-        self.facts().alarms().into_iter().map(|alarm| alarm.name).collect()
+        self.facts().alarms.active().into_iter().map(|alarm| alarm.name).collect()
     }
 
     async fn loses(&self, service: &str) {
-        until("its removal", || self.facts().policy(service).is_none() && !self.has_actor(service)).await;
-        assert!(!self.facts().services().contains_key(service));
+        until("its removal", || self.facts().profiles.policy(service).is_none() && !self.has_actor(service))
+            .await;
+        assert!(!self.facts().states.services().contains_key(service));
     }
 }
 
@@ -229,7 +230,7 @@ async fn a_release_keeps_its_user_and_its_name_and_refused_data_is_still_reporte
     node.pid("shop").await;
     node.stores("approval").await;
     assert_eq!(
-        (node.alarms(), node.facts().policy("app").unwrap().uid),
+        (node.alarms(), node.facts().profiles.policy("app").unwrap().uid),
         (vec!["declaration-app".into()], 2001)
     );
     node.hears("", &[shop(ONE_COPY)], SIGNER).await;
@@ -251,7 +252,7 @@ async fn the_data_of_a_profile_that_this_release_cannot_read_is_still_reported()
         node.hears_document(&document).await;
         assert!(node.refusal().await.contains("of_a_later_release"));
     }
-    assert_eq!(node.facts().policy("shop").unwrap().data_dir(), Some(&data_folder("shop")));
+    assert_eq!(node.facts().profiles.policy("shop").unwrap().data_dir(), Some(&data_folder("shop")));
     assert!(crate::serving::own_data(node.facts()).unwrap().contains_key("shop"));
     node.house.stop_all().await;
 }
@@ -262,7 +263,8 @@ async fn another_profile_with_the_same_name_starts_only_when_the_first_has_ended
     node.hears("", &[shop("")], SIGNER).await;
     let first = node.pid("shop").await;
     node.hears("", &[("shop", profile("shop", 2003, ""))], SIGNER).await;
-    until("the second", || node.facts().policy("shop").is_some_and(|policy| policy.uid == 2003)).await;
+    until("the second", || node.facts().profiles.policy("shop").is_some_and(|policy| policy.uid == 2003))
+        .await;
     assert!(!alive(first));
     assert_ne!(node.pid("shop").await, first);
     node.house.stop_all().await;
@@ -278,9 +280,11 @@ async fn it_is_placed_held_and_stopped_as_any_other() {
     node.hears("services.front.run = false", &declared, SIGNER).await;
     until("the actors", || node.has_actor("shop") && node.has_actor("front")).await;
     assert!(
-        node.facts().copies.hold("shop").is_some() && !serves("shop") && !node.facts().runs_here("front")
+        node.facts().copies.hold("shop").is_some()
+            && !serves("shop")
+            && !node.facts().placement.runs_here("front")
     );
-    assert!(node.facts().run("shop").is_none() && node.facts().run("front").is_none());
+    assert!(node.facts().states.run("shop").is_none() && node.facts().states.run("front").is_none());
 
     node.facts().membership.edit_machines(|machines| machines.own_key = Some("key".into()));
     node.hears("", &declared, SIGNER).await;

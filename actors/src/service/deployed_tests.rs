@@ -47,7 +47,7 @@ impl Node {
     }
 
     async fn waits(&self, why: &str) {
-        let status = || self.facts().services().remove("shop");
+        let status = || self.facts().states.services().remove("shop");
         until(why, || status().is_some_and(|it| it.pid.is_none() && it.reason.contains(why))).await;
     }
 }
@@ -64,7 +64,7 @@ async fn a_version_starts_once_it_is_installed_and_the_next_one_has_a_trial() {
     let first = node.pid("shop").await;
 
     node.hears_versions(&[&one, &two]).await;
-    let progress = || node.facts().profiles_in_use().remove("shop").unwrap();
+    let progress = || node.facts().profiles.in_use().remove("shop").unwrap();
     until("the wait", || progress().detail.is_some_and(|it| it == "fetching its image")).await;
     assert_eq!(node.pid("shop").await, first);
     node.gets(&two).await;

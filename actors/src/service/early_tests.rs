@@ -24,7 +24,7 @@ async fn nobody_else_starts_and_it_is_the_same_process_after() {
     let log = house.log_has(EARLY_SERVICE, "still here\nstill here\n").await;
     assert!(log.starts_with("[agent] started\nearly\n"), "{log}");
     assert_eq!(
-        house.registry.facts.services()["olric"].state,
+        house.registry.facts.states.services()["olric"].state,
         ServiceState::Waiting,
         "started on a volume that is shut"
     );
@@ -56,7 +56,7 @@ async fn it_can_be_ordered_about_and_is_stopped_with_the_others() {
         .wait(EARLY_SERVICE, |status| status.state == ServiceState::Running && status.pid != first.pid)
         .await;
     house.stop_all().await;
-    assert_eq!(house.registry.facts.services()[EARLY_SERVICE].state, ServiceState::Stopped);
+    assert_eq!(house.registry.facts.states.services()[EARLY_SERVICE].state, ServiceState::Stopped);
     house.registry.facts.set_phase(BootPhase::Degraded, "");
     let degraded = house.registry.services.ask(restart).await.unwrap();
     assert!(
@@ -75,7 +75,7 @@ async fn an_image_without_it_starts_nothing_and_a_panic_starts_it_again() {
     house.registry.facts.set_phase(BootPhase::StartingServices, "");
     let reload = house.registry.services.ask(ReloadService { name: "olric".into() }).await.unwrap();
     assert!(matches!(reload, Err(OrderError::NotReloaded { .. })), "{reload:?}");
-    assert_eq!(house.registry.facts.services()["olric"].state, ServiceState::Waiting);
+    assert_eq!(house.registry.facts.states.services()["olric"].state, ServiceState::Waiting);
     // A services actor that restarts while the node is locked gets no `StartEarly`, and must start the
     // guardian by itself.
     let house = house_in(

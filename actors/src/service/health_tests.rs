@@ -34,7 +34,7 @@ fn signal(status: &ServiceStatus, signal: Signal) {
 
 impl House {
     fn alarm_names(&self) -> Vec<String> {
-        self.registry.facts.alarms().into_iter().map(|alarm| alarm.name).collect()
+        self.registry.facts.alarms.active().into_iter().map(|alarm| alarm.name).collect()
     }
 }
 
@@ -67,7 +67,7 @@ async fn a_start_that_waits_for_quorum_is_not_repeated_and_holds_up_no_other_ser
     house.running("app").await;
     let waiting = house.wait("registry", |status| status.uptime_seconds >= Some(2)).await;
     assert!(waiting.is_unready() && waiting.reason.contains("leader does not exist"), "{waiting:?}");
-    let was_ready = || house.registry.facts.run("registry").unwrap().ready.load(Ordering::Acquire);
+    let was_ready = || house.registry.facts.states.run("registry").unwrap().ready.load(Ordering::Acquire);
     assert!(!was_ready(), "it would count as having joined its cluster");
     leader.store(true, Ordering::Relaxed);
     let ready = house.wait("registry", |status| status.healthy).await;
@@ -100,7 +100,7 @@ async fn an_exhausted_quota_is_unhealthy_and_an_alarm_until_there_is_room() {
     uses((8 << 20) - 4096);
     house.start().await;
     house.wait("ipfs", ServiceStatus::is_unready).await;
-    assert!(house.registry.facts.node().alarms[0].contains("100 % of its disk quota of 8 MiB"));
+    assert!(house.registry.facts.node.get().alarms[0].contains("100 % of its disk quota of 8 MiB"));
     uses(6_100_000);
     house.wait("ipfs", |status| status.healthy).await;
     assert_eq!(house.alarm_names(), ["quota-ipfs"], "at 73 % it would flap");

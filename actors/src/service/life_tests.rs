@@ -159,7 +159,7 @@ async fn live(specs: Vec<Spec>, crashed: usize) {
     until("a new process", || process(crashed).is_alive()).await;
     reaches(&house, crashed, &[ServiceState::Running]).await;
     let facts = &house.registry.facts;
-    until("no alarm", || facts.alarms().iter().all(|alarm| !alarm.name.starts_with("failed-"))).await;
+    until("no alarm", || facts.alarms.active().iter().all(|alarm| !alarm.name.starts_with("failed-"))).await;
 
     let services = house.registry.services.clone();
     let stop = actix_rt::spawn(async move { services.ask(StopAll { why: "a reboot".into() }).await });
@@ -176,7 +176,7 @@ async fn live(specs: Vec<Spec>, crashed: usize) {
     for (index, spec) in specs.iter().enumerate() {
         let own = process(index);
         let (signalled, ended) = (lock(&own.signalled).unwrap(), lock(&own.ended).unwrap());
-        assert_eq!(facts.services()[&index.to_string()].state, ServiceState::Stopped);
+        assert_eq!(facts.states.services()[&index.to_string()].state, ServiceState::Stopped);
         assert_eq!(lock(&own.killed).is_some(), spec.stops == Stops::WhenKilled, "{index}");
         assert!(spec.stops != Stops::WhenKilled || ended >= signalled + SHORT_GRACE, "{index} had no grace");
         for needed in &spec.after {
@@ -235,7 +235,7 @@ async fn the_database_is_stopped_although_its_application_cannot_be_killed() {
     let (house, _) = start(&database_and_application(false, Stops::Never), HOUR).await;
     reaches(&house, 1, &[ServiceState::Running]).await;
     house.stop_all().await;
-    let services = house.registry.facts.services();
+    let services = house.registry.facts.states.services();
     assert_eq!([services["0"].state, services["1"].state], [ServiceState::Stopped, ServiceState::Stopping]);
 }
 
@@ -245,7 +245,8 @@ async fn services_whose_actors_have_given_up_are_stopped_in_order_with_their_gra
         specs: database_and_application(false, Stops::WhenKilled).to_vec().into(),
         latest: Mutex::default(),
     };
-    let (facts, mut roster) = (Registry::default().facts, Roster { plans: Vec::new(), refused: Vec::new() });
+    let (facts, mut roster) =
+        (ActorRegistry::default().facts, Roster { plans: Vec::new(), refused: Vec::new() });
     for (name, after) in [("0", &[][..]), ("1", &["0"])] {
         let [stdout, stderr] = [(); 2].map(|()| std::io::pipe().unwrap().1.into());
         facts.states.publish_run(
@@ -263,7 +264,7 @@ async fn services_whose_actors_have_given_up_are_stopped_in_order_with_their_gra
     let killed = lock(&application.killed).unwrap();
     assert!(killed >= lock(&application.signalled).unwrap() + roster.plans[1].rules.stop_grace);
     assert!(lock(&database.signalled).unwrap() >= killed && lock(&database.killed).is_none());
-    assert!(facts.run("0").is_none() && facts.run("1").is_none());
+    assert!(facts.states.run("0").is_none() && facts.states.run("1").is_none());
 }
 
 #[actix::test]
@@ -291,7 +292,7 @@ async fn a_job_that_runs_again_after_a_failure_holds_up_no_service_and_reports_i
     lock(&graph.latest)[&0].exit();
     let retried = house.wait("job-0", |status| status.state == ServiceState::Starting).await;
     assert!(!retried.healthy && retried.message.starts_with("last run failed"), "{retried:?}");
-    assert!(facts.alarms().iter().any(|alarm| alarm.name == "job-job-0"));
+    assert!(facts.alarms.active().iter().any(|alarm| alarm.name == "job-job-0"));
     house.start().await;
     house.running("1").await;
 }
@@ -304,6 +305,6 @@ async fn a_shutdown_stops_the_services_although_the_services_actor_has_given_up(
     crate::boot::close::stop_services(&gone, facts, "a reboot").await;
     for (index, process) in lock(&graph.latest).iter() {
         assert!(lock(&process.signalled).is_some());
-        assert_eq!(facts.services()[&index.to_string()].state, ServiceState::Stopped);
+        assert_eq!(facts.states.services()[&index.to_string()].state, ServiceState::Stopped);
     }
 }

@@ -84,9 +84,9 @@ impl Node {
         let sleep: &[&str] = &["/bin/sleep", "60"];
         let plans = vec![plan("app", &[]), plan("other", &[])];
         let house = house_in(BootPhase::Running, false, plans, &[("app", sleep), ("other", sleep)]);
-        let (Registry { facts, services, .. }, wg_ip) = (&house.registry, Ipv4Addr::new(10, 0, 0, last));
+        let (ActorRegistry { facts, services, .. }, wg_ip) = (&house.registry, Ipv4Addr::new(10, 0, 0, last));
         facts.set_identity(Identity { node_id: node_id(wg_ip), wg_ip, first: None });
-        facts.statements().attach(volume.path(), Authority::Gateway);
+        facts.statements.attach(volume.path(), Authority::Gateway);
         mesh.borrow_mut().insert(wg_ip, facts.clone());
         let all = [shipped(profile), shipped(&APP.replace("app", "other"))];
         let settings = Running::attach(facts, services, None, &all, volume.path());
@@ -94,7 +94,7 @@ impl Node {
         actors.unlock().await;
         house.start().await;
         house.running("other").await;
-        if facts.runs_here("app") {
+        if facts.placement.runs_here("app") {
             house.running("app").await;
         }
         Self { house, volume, actors }
@@ -102,7 +102,7 @@ impl Node {
 
     /// Boots a copy of this node without peers, with `profile` as the release's profile.
     async fn reboot(&self, profile: &str, limit: Duration) -> Self {
-        let last = self.facts().node().identity.unwrap().wg_ip.octets()[3];
+        let last = self.facts().node.get().identity.unwrap().wg_ip.octets()[3];
         Self::boot(&Mesh::default(), last, profile, limit, self.copy_volume()).await
     }
 
@@ -128,21 +128,21 @@ impl Node {
     }
 
     fn app(&self) -> ServiceStatus {
-        self.facts().services()["app"].clone()
+        self.facts().states.services()["app"].clone()
     }
 
     fn in_use(&self) -> ProfileInUse {
-        self.facts().profiles_in_use()["app"].clone()
+        self.facts().profiles.in_use()["app"].clone()
     }
 
     fn has_alarm(&self) -> bool {
-        self.facts().alarms().iter().any(|alarm| alarm.name == "profile-app")
+        self.facts().alarms.active().iter().any(|alarm| alarm.name == "profile-app")
     }
 
     async fn hears(&self, sequence: u64, settings: &str) {
         let members = [("cache".to_owned(), vec!["node-10.0.0.2".to_owned()])];
         let document = Document::parse(settings, &Document::default()).unwrap().with_members(members.into());
-        self.facts().statements().accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
+        self.facts().statements.accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
     }
 
     /// Waits until the change for this sequence number reaches the given state, and returns its detail text.
@@ -177,24 +177,24 @@ async fn nodes_take_turns_and_restart_only_that_service() {
     })
     .await;
     for node in &nodes {
-        let (app, other) = (node.app(), &node.facts().services()["other"]);
+        let (app, other) = (node.app(), &node.facts().states.services()["other"]);
         assert_eq!((app.seccomp.as_str(), app.restarts, other.restarts), ("enforce", 1, 0));
         assert!(app.revision.is_some() && app.revision == node.in_use().revision);
-        assert_eq!(node.facts().policy("app").unwrap().cgroup.pids, Some(16));
+        assert_eq!(node.facts().profiles.policy("app").unwrap().cgroup.pids, Some(16));
     }
 }
 
 #[actix::test]
 async fn a_blocked_call_reverts_and_reaches_no_other_node_even_after_a_reboot() {
     let nodes = cluster(2, APP, LONG).await;
-    let refuse = |consequence| nodes[0].facts().refusals().record("app", Call::new(41, [0; 6]), consequence);
+    let refuse = |consequence| nodes[0].facts().refusals.record("app", Call::new(41, [0; 6]), consequence);
     refuse(Consequence::Errno(1));
     for node in &nodes {
         node.hears(1, ENFORCE).await;
     }
     nodes[0].runs_in("enforce").await;
     refuse(Consequence::Runs);
-    assert_eq!(nodes[0].facts().refusals().first_blocked("app"), None, "old and audited calls do not count");
+    assert_eq!(nodes[0].facts().refusals.first_blocked("app"), None, "old and audited calls do not count");
     refuse(Consequence::Errno(1));
     assert!(nodes[0].reaches(1, Reverted).await.starts_with("refused system call socket"));
     nodes[0].runs_in("audit").await;
@@ -228,7 +228,9 @@ async fn a_profile_that_is_never_ready_reverts_and_a_looser_one_is_never_tried()
 
 #[actix::test]
 async fn a_revision_is_kept_only_after_its_trial_and_then_through_updates_and_rollbacks() {
-    let state = |node: &Node| (node.facts().policy("app").unwrap().cgroup.pids.unwrap(), node.app().restarts);
+    let state = |node: &Node| {
+        (node.facts().profiles.policy("app").unwrap().cgroup.pids.unwrap(), node.app().restarts)
+    };
     let node = cluster(1, APP, LONG).await.remove(0);
     node.hears(1, &revision(&APP.replace("32", "16"))).await;
     node.runs_in("enforce").await;
@@ -294,17 +296,19 @@ async fn a_service_runs_only_on_its_label_also_after_a_reboot() {
         node.hears(1, "[services.app]\nrun = false\n[label.cache.services.app]\nrun = true").await;
         node.reaches(1, Done).await;
     }
-    until("it has left the status", || !nodes[0].facts().services().contains_key("app")).await;
+    until("it has left the status", || !nodes[0].facts().states.services().contains_key("app")).await;
     assert!(!alive(pid) && !nodes[0].in_use().run);
-    assert!(nodes[1].app().healthy && !nodes[1].facts().runs_on("node-10.0.0.1", "app"));
+    assert!(nodes[1].app().healthy && !nodes[1].facts().placement.runs_on("node-10.0.0.1", "app"));
 
     let node = nodes[0].reboot(APP, SHORT).await;
     let started = node.house.registry.services.ask(StartService { name: "app".into() }).await.unwrap();
     assert_eq!(started, Err(OrderError::TurnedOff("app".into())));
-    assert!(node.facts().run("app").is_none());
+    assert!(node.facts().states.run("app").is_none());
     node.hears(2, "[services.ap]\nmode = 'enforce'").await;
     node.runs_in("audit").await;
-    assert!(node.facts().node().alarms.iter().any(|alarm| alarm.contains("name ap, which is no service")));
+    assert!(
+        node.facts().node.get().alarms.iter().any(|alarm| alarm.contains("name ap, which is no service"))
+    );
 }
 
 #[actix::test]
@@ -312,7 +316,7 @@ async fn a_panic_during_a_trial_restores_the_old_profile_and_the_trial_is_repeat
     let node = cluster(1, APP, LONG).await.remove(0);
     node.hears(1, ENFORCE).await;
     node.runs_in("enforce").await;
-    assert_eq!(node.facts().trials(), [orama_protocol::trials::Trial::Profile("app".into())]);
+    assert_eq!(node.facts().profiles.trials(), [orama_protocol::trials::Trial::Profile("app".into())]);
     node.actors.panic_settings().await;
     // Withdraw the change, so that the restarted actor does not repeat the trial at once.
     node.hears(2, "[services]").await;
@@ -320,7 +324,7 @@ async fn a_panic_during_a_trial_restores_the_old_profile_and_the_trial_is_repeat
     node.runs_in("audit").await;
     node.reaches(2, Done).await;
     // A trial ends only after its outcome has been reported.
-    until("the end of the trial", || node.facts().trials().is_empty()).await;
+    until("the end of the trial", || node.facts().profiles.trials().is_empty()).await;
     assert!(!node.path(FILE).exists() && !node.has_alarm());
 
     node.hears(3, ENFORCE).await;
@@ -356,7 +360,7 @@ async fn a_new_credential_is_tried_node_by_node_and_a_failure_or_power_cut_keeps
     assert_eq!([value(&nodes[0]).unwrap(), value(&nodes[1]).unwrap()], ["new", "old"]);
     assert!(fs::read_to_string(nodes[0].path(FILE)).unwrap().contains("\"old\""));
 
-    nodes[0].facts().refusals().record("app", Call::new(41, [0; 6]), Consequence::Killed);
+    nodes[0].facts().refusals.record("app", Call::new(41, [0; 6]), Consequence::Killed);
     nodes[0].reaches(2, Reverted).await;
     let node = nodes[0].reboot(&profile, SHORT).await;
     node.reaches(2, Reverted).await;
@@ -380,7 +384,7 @@ async fn an_inherited_stable_secret_restarts_only_its_users_without_a_trial_and_
         Vec::from_iter(values.inherited().map(|(name, value)| format!("{name}={value}")))
     };
     let node = cluster(1, &profile, LONG).await.remove(0);
-    let pids = |node: &Node| ["app", "other"].map(|name| node.facts().services()[name].pid);
+    let pids = |node: &Node| ["app", "other"].map(|name| node.facts().states.services()[name].pid);
     let before = pids(&node);
     node.hears(1, "credentials.stable_secret = { db = 'old', app = 'unused', other = 'unused' }").await;
     node.reaches(1, Done).await;
@@ -392,8 +396,8 @@ async fn an_inherited_stable_secret_restarts_only_its_users_without_a_trial_and_
 #[actix::test]
 async fn a_killed_worker_raises_an_alarm_and_a_node_that_goes_down_tells_its_peers() {
     let node = cluster(1, APP, SHORT).await.remove(0);
-    let alarm = || node.facts().alarms().into_iter().find(|alarm| alarm.name == "killed-app");
-    node.facts().refusals().record("app", Call::new(41, [0; 6]), Consequence::Killed);
+    let alarm = || node.facts().alarms.active().into_iter().find(|alarm| alarm.name == "killed-app");
+    node.facts().refusals.record("app", Call::new(41, [0; 6]), Consequence::Killed);
     until("the alarm", || alarm().is_some_and(|alarm| alarm.text.contains("calling socket("))).await;
 
     let is_healthy_for_peers = || node.facts().states.profile_for_peers("app").unwrap().healthy;
@@ -412,7 +416,7 @@ async fn a_node_with_a_public_name_sends_visitors_elsewhere_before_it_stops_any_
     let public = format!("{APP}tls = {{ names = ['app.example.com'], port = 8443 }}\n");
     let node = cluster(1, &public, SHORT).await.remove(0);
     let serving = || crate::update::readiness::of(node.facts())["app"];
-    let pids = || Vec::from_iter(node.facts().services().values().map(|service| service.pid));
+    let pids = || Vec::from_iter(node.facts().states.services().values().map(|service| service.pid));
     until("a ready service", || serving() == Serving::Ready).await;
     let before = pids();
 

@@ -98,7 +98,6 @@ async fn perform(
         DataAction::Delete(copy) => return delete(&inputs.node, copies, copy).await,
         DataAction::Restore(copy) => Some(copy),
         DataAction::SetAside => None,
-        _ => return Err("this release does not know the command".into()),
     };
     let turn = tokio::time::timeout(TURN_LIMIT, inputs.copies.data_folders().lock()).await;
     let _turn = turn.map_err(|_| "a backup or restore is under way; try again")?;

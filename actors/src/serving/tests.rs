@@ -93,7 +93,7 @@ impl Cluster {
         });
         Vault::at(volume.path()).create().unwrap();
         facts.set_identity(Identity { node_id: id(last), wg_ip: address(last), first: None });
-        facts.statements().attach(volume.path(), Authority::Gateway);
+        facts.statements.attach(volume.path(), Authority::Gateway);
         let settings = Setup::new(&facts, &Link::default(), None, &shipped, volume.path());
         facts.set_volume_ready(true);
         self.machines_made += 1;
@@ -171,7 +171,7 @@ impl Cluster {
             self.nodes.values().filter(|node| !node.is_off && node.facts.placement.revision() < self.revision)
         {
             let statement = self.settings.draft("ours", self.revision, &[0; 32]).unwrap();
-            node.facts.statements().accept(statement).await.unwrap();
+            node.facts.statements.accept(statement).await.unwrap();
         }
         self.decide();
     }
@@ -291,7 +291,7 @@ async fn a_new_node_among_older_ones_leaves_the_home_where_the_data_is() {
     cluster.node(1).facts.node.publish_enrolled_now(Publisher::for_test());
     (cluster.node(2).is_older, cluster.node(3).is_older) = (true, true);
     cluster.decide();
-    assert!(!cluster.node(1).facts.runs_here("declared"));
+    assert!(!cluster.node(1).facts.placement.runs_here("declared"));
     for updated in [3, 2] {
         cluster.node(updated).is_older = false;
         cluster.decide();
@@ -389,7 +389,11 @@ async fn a_declared_or_recorded_home_is_the_only_node_that_runs_its_service() {
     cluster.join(1).await;
     let running = |cluster: &Cluster, service| {
         Vec::from_iter(
-            cluster.nodes.iter().filter(|(_, it)| it.facts.runs_here(service)).map(|(last, _)| *last),
+            cluster
+                .nodes
+                .iter()
+                .filter(|(_, it)| it.facts.placement.runs_here(service))
+                .map(|(last, _)| *last),
         )
     };
     assert_eq!(["declared", "db"].map(|it| running(&cluster, it)), [vec![2], vec![1, 2, 3]]);
@@ -703,7 +707,7 @@ async fn the_loop_stores_its_choice_keeps_to_a_stored_one_and_survives_a_failed_
     facts.membership.edit_machines(|machines| machines.own_key = Some(key.clone()));
     until("a serving node", || facts.placement.serves(&id(1), "db")).await;
     assert!(!facts.placement.serves(&id(1), "web"));
-    assert_eq!(Vec::from_iter(facts.alarms().into_iter().map(|alarm| alarm.name)), ["copies-web"]);
+    assert_eq!(Vec::from_iter(facts.alarms.active().into_iter().map(|alarm| alarm.name)), ["copies-web"]);
     std::fs::rename(away, folder).unwrap();
     until("the file", || FILE.read(volume.path()).unwrap().unwrap().services.get("db") == Some(&holder(key)))
         .await;
@@ -717,7 +721,7 @@ async fn data_that_a_new_placement_leaves_behind_is_named_until_it_is_gone() {
     let found = |cluster: &Cluster, last| {
         let facts = &cluster.nodes[&last].facts;
         inventory::report_left_behind(&facts.into());
-        let alarms = Vec::from_iter(facts.alarms().into_iter().map(|alarm| alarm.name));
+        let alarms = Vec::from_iter(facts.alarms.active().into_iter().map(|alarm| alarm.name));
         let db = own_data(facts).unwrap().remove("db").unwrap();
         (db.has_copy, db.served_by, alarms.join(" "))
     };

@@ -149,7 +149,7 @@ async fn a_rollback_finds_dhcp_and_then_the_private_address_and_this_release_fin
     let again = machine.boot_beside(PRIVATE);
     assert_eq!((again.network.as_str(), other(&again)), (PRIVATE, None));
     let again = again.unlock().await;
-    assert!(again.progress() == NetworkChange::Done && again.facts.node().alarms.is_empty());
+    assert!(again.progress() == NetworkChange::Done && again.facts.node.get().alarms.is_empty());
 
     // Counting a boot also writes the file, which must stay in the form that release 0.3 needs.
     again.set(2, MOVED).await.tried(Outcome::Alone).await;

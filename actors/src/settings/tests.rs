@@ -122,7 +122,7 @@ impl Machine {
             wg_ip: [10, 0, 0, 2].into(),
             first: None,
         });
-        facts.statements().attach(root, Authority::Gateway);
+        facts.statements.attach(root, Authority::Gateway);
         let mut setup = Setup::new(&facts, &Link::default(), Some(keeper), &[], root);
         let (runs, actor) = (setup.runs.clone(), Link::default());
         setup.partition = Some(self.partition.clone());
@@ -147,7 +147,7 @@ impl Drop for Boot {
 
 impl Boot {
     async fn unlock(self) -> Self {
-        self.facts.statements().load(Publisher::for_test());
+        self.facts.statements.load(Publisher::for_test());
         self.actor.ask(Load).await.unwrap();
         self.facts.set_volume_ready(true);
         self.reconcile().await
@@ -167,7 +167,7 @@ impl Boot {
 
     async fn set(self, sequence: u64, text: &str) -> Self {
         let statement = Document::parse(text, &Document::default()).unwrap().draft("id", sequence, &[0; 32]);
-        self.facts.statements().accept(statement.unwrap()).await.unwrap();
+        self.facts.statements.accept(statement.unwrap()).await.unwrap();
         self.reconcile().await
     }
 
@@ -192,11 +192,11 @@ impl Boot {
     }
 
     fn progress(&self) -> NetworkChange {
-        self.facts.settings_in_use().progress.unwrap().network
+        self.facts.decisions.settings_in_use().progress.unwrap().network
     }
 
     fn updates(&self) -> (Option<String>, Option<String>) {
-        let in_use = self.facts.settings_in_use();
+        let in_use = self.facts.decisions.settings_in_use();
         (in_use.update_url, in_use.update_window)
     }
 }
@@ -242,16 +242,16 @@ async fn imported_settings_outlive_the_previous_slot() {
 async fn a_network_that_no_peer_can_confirm_stays_only_if_the_node_unlocks_with_it() {
     let machine = Machine::new();
     let set = machine.boot(STATIC).unlock().await.set(1, MOVED).await.tried(Outcome::Alone).await;
-    assert_eq!(set.facts.settings_in_use().next_network.as_deref(), Some("198.51.100.9/24"));
+    assert_eq!(set.facts.decisions.settings_in_use().next_network.as_deref(), Some("198.51.100.9/24"));
     let locked_boots = [(); 3].map(|()| machine.boot(STATIC).network.clone());
     assert_eq!(locked_boots, ["198.51.100.9/24", "203.0.113.7/24", "198.51.100.9/24"]);
     for _ in 0..2 {
         let reverted = machine.boot(STATIC).unlock().await;
-        assert!(reverted.facts.node().alarms[0].contains("went back to 203.0.113.7/24"));
+        assert!(reverted.facts.node.get().alarms[0].contains("went back to 203.0.113.7/24"));
     }
 
     let again = machine.boot(STATIC).unlock().await.set(2, "").await;
-    assert!(again.facts.node().alarms.is_empty());
+    assert!(again.facts.node.get().alarms.is_empty());
     again.set(3, MOVED).await.tried(Outcome::Alone).await;
     assert_eq!(machine.boot(STATIC).unlock().await.progress(), NetworkChange::Done);
     assert_eq!([(); 2].map(|()| machine.boot(STATIC).network.clone()), ["198.51.100.9/24"; 2]);
@@ -275,7 +275,7 @@ async fn a_power_cut_at_any_step_of_a_change_boots_a_network_that_has_worked() {
     let updated = machine.boot("").unlock().await;
     assert_eq!((updated.network.as_str(), updated.progress()), ("198.51.100.9/24", NetworkChange::Done));
     let removed = updated.set(2, "").await.tried(Outcome::Confirmed).await;
-    assert_eq!(removed.facts.settings_in_use().network, "203.0.113.7/24", "the node's own");
+    assert_eq!(removed.facts.decisions.settings_in_use().network, "203.0.113.7/24", "the node's own");
 }
 
 #[actix::test]
@@ -284,7 +284,7 @@ async fn with_a_volume_that_takes_no_write_the_next_boot_has_the_confirmed_netwo
     let node = machine.boot(STATIC).unlock().await.set(1, MOVED).await;
     fs::create_dir(node.file.with_file_name(format!(".{KEPT_FILE}.new"))).unwrap();
     let node = node.tried(Outcome::Confirmed).await;
-    assert!(node.facts.node().alarms[0].contains("cannot store the settings"));
+    assert!(node.facts.node.get().alarms[0].contains("cannot store the settings"));
     assert_eq!(machine.boot(STATIC).network, "198.51.100.9/24");
 }
 
@@ -293,13 +293,13 @@ async fn a_failed_network_is_only_a_last_resort_until_the_next_revision() {
     let machine = Machine::new();
     let stopped = machine.boot(STATIC).unlock().await.set(1, MOVED).await;
     let stopped = stopped.tried(Outcome::Stopped([10, 0, 0, 1].into())).await;
-    assert!(stopped.facts.node().alarms[0].contains("failed at node-10.0.0.1"));
+    assert!(stopped.facts.node.get().alarms[0].contains("failed at node-10.0.0.1"));
     assert_eq!(machine.boot(STATIC).keeper(|it| it.other.clone()), None);
 
     stopped.set(2, MOVED).await.tried(Outcome::Reverted("nobody answered".into())).await;
     let rebooted = machine.boot(STATIC).unlock().await;
     assert_eq!((rebooted.network.as_str(), rebooted.progress()), ("203.0.113.7/24", NetworkChange::Reverted));
-    assert!(rebooted.pending().is_none() && rebooted.facts.node().alarms[0].contains("nobody answered"));
+    assert!(rebooted.pending().is_none() && rebooted.facts.node.get().alarms[0].contains("nobody answered"));
     rebooted.set(3, MOVED).await.tried(Outcome::Reverted(String::new())).await;
 
     let moved = machine.boot(STATIC);
@@ -321,12 +321,15 @@ async fn lost_settings_do_not_change_the_network() {
 async fn time_servers_and_holds_apply_before_unlock() {
     let machine = Machine::new();
     machine.boot("").unlock().await.set(1, "time.servers = ['ntp.example']\nguardian.hold_down = '2h'").await;
-    let locked = machine.boot("").facts.settings();
+    let locked = machine.boot("").facts.decisions.settings();
     assert_eq!(locked.time.as_ref().unwrap().servers, ["ntp.example"]);
     assert_eq!(locked.guardian.hold_down, Some(Duration::from_secs(7200)));
-    assert_eq!(machine.boot("[time]\nservers = ['nts.example']\nnts = true").facts.settings().time, None);
+    assert_eq!(
+        machine.boot("[time]\nservers = ['nts.example']\nnts = true").facts.decisions.settings().time,
+        None
+    );
     machine.boot("").unlock().await.set(2, "").await;
-    let locked = machine.boot("").facts.settings();
+    let locked = machine.boot("").facts.decisions.settings();
     assert_eq!((&locked.time, locked.guardian.hold_down), (&None, None));
 }
 
@@ -349,8 +352,8 @@ async fn the_boot_partition_cannot_choose_the_channel_before_the_volume_has_a_co
     machine.partition.write(br#"{"network":{},"update_channel":"devnet"}"#).unwrap();
     for image in ["[update]\nchannel = 'mainnet'\n", "[update]\nchannel = 'beta'\n"] {
         let booted = machine.boot(image);
-        assert_ne!(booted.facts.settings().update.channel("mainnet"), "devnet");
-        assert_eq!(booted.unlock().await.facts.settings_in_use().update_channel, "mainnet");
+        assert_ne!(booted.facts.decisions.settings().update.channel("mainnet"), "devnet");
+        assert_eq!(booted.unlock().await.facts.decisions.settings_in_use().update_channel, "mainnet");
     }
 }
 
@@ -362,13 +365,13 @@ async fn settings_that_arrive_during_a_trial_are_published_at_once_and_planned_a
     node.run(change.clone(), None);
     let node = node.set(2, "guardian.committee = 6").await;
     assert_eq!(
-        node.facts.settings().guardian.committee,
+        node.facts.decisions.settings().guardian.committee,
         Settings::parse("guardian.committee = 6").unwrap().guardian.committee
     );
-    assert_eq!(node.facts.settings_in_use().progress.unwrap().sequence, 1);
+    assert_eq!(node.facts.decisions.settings_in_use().progress.unwrap().sequence, 1);
 
     node.run(change, Some(Outcome::Confirmed));
-    let in_use = node.reconcile().await.facts.settings_in_use();
+    let in_use = node.reconcile().await.facts.decisions.settings_in_use();
     assert_eq!(
         (in_use.network.as_str(), in_use.next_network.as_deref()),
         ("198.51.100.9/24", Some("203.0.113.7/24"))
@@ -414,7 +417,7 @@ async fn a_file_that_cannot_be_read_at_unlock_is_reported_and_not_overwritten() 
         stored,
         "the error has passed, but this boot has not loaded the file"
     );
-    assert!(node.facts.node().alarms[0].contains("settings.json"), "{:?}", node.facts.node().alarms);
+    assert!(node.facts.node.get().alarms[0].contains("settings.json"), "{:?}", node.facts.node.get().alarms);
     drop(node);
     assert_eq!(machine.boot(OTHER_UPDATES).unlock().await.updates(), own_updates());
 }

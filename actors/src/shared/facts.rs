@@ -23,11 +23,12 @@ mod node;
 pub(crate) mod placement;
 mod profiles;
 pub(crate) mod publisher;
-mod released;
 pub(crate) mod secrets;
 mod service_placement;
 mod service_profiles;
 mod service_states;
+#[cfg(feature = "stand-in")]
+mod stand_in;
 pub(crate) mod standing;
 pub(crate) mod task_runs;
 mod timeline;
@@ -35,7 +36,6 @@ mod volume;
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex};
 
 use orama_runtime::Tasks;
 
@@ -87,11 +87,9 @@ pub struct Facts {
     pub refusals: RefusalBook,
     /// The agent's supervised loops, other than actors.
     pub tasks: Tasks,
-    /// Callbacks for when the volume becomes ready. Only `compat` and users of earlier releases' API add any.
-    loaders: Arc<Mutex<Vec<Loader>>>,
+    #[cfg(feature = "stand-in")]
+    loaders: std::sync::Arc<std::sync::Mutex<Vec<stand_in::Loader>>>,
 }
-
-type Loader = Box<dyn Fn(&Facts) + Send>;
 
 impl Default for Facts {
     fn default() -> Self {
@@ -105,15 +103,14 @@ impl Default for Facts {
         let images = LocalImages::new(&profiles);
         let states =
             ServiceStates::new(&node, &intentions, &profiles, &placement, &copies, &images, &refusals);
-        let (keys, statements, decisions, loaders) = Default::default();
         Self {
             node,
             alarms,
             membership,
-            keys,
-            statements,
+            keys: KeyReports::default(),
+            statements: Statements::default(),
             secrets,
-            decisions,
+            decisions: OwnerDecisions::default(),
             intentions,
             profiles,
             placement,
@@ -122,7 +119,8 @@ impl Default for Facts {
             states,
             refusals,
             tasks,
-            loaders,
+            #[cfg(feature = "stand-in")]
+            loaders: Default::default(),
         }
     }
 }

@@ -15,7 +15,6 @@ use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::rotation::Rotation;
 use orama_protocol::statement::Body as _;
 
-pub use crate::compat::roles::reread;
 use crate::describe;
 use crate::shared::facts::{
     ClusterMembership, Facts, LocalNode, Secrets, ServicePlacement, ServiceProfiles, Statements,

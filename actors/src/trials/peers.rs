@@ -1,5 +1,4 @@
-//! Asks the other nodes for the progress of their trials. It uses the same routes as earlier releases, so the
-//! nodes of a mixed cluster take turns too.
+//! Asks the other nodes for the progress of their trials.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -11,7 +10,7 @@ use orama_protocol::statement::Progress;
 use orama_protocol::trials::PeerState;
 
 use super::turn::Peer;
-use crate::shared::facts::Facts;
+use crate::shared::facts::{Facts, KeyReports, LocalNode};
 use crate::shared::peers::request;
 
 /// The timeout for all requests to one node in a poll, so that a slow node cannot make the others' replies
@@ -37,14 +36,23 @@ pub trait Peers {
     }
 }
 
-pub struct MeshPeers(pub Facts);
+pub struct MeshPeers {
+    keys: KeyReports,
+    node: LocalNode,
+}
+
+impl From<&Facts> for MeshPeers {
+    fn from(facts: &Facts) -> Self {
+        Self { keys: facts.keys.clone(), node: facts.node.clone() }
+    }
+}
 
 impl Peers for MeshPeers {
     fn others(&self) -> Option<Vec<Ipv4Addr>> {
         // Until the custody actor has read the header, this node knows no others and would assume that it
         // goes first.
-        self.0.keys.custody()?;
-        let node = self.0.node.get();
+        self.keys.custody()?;
+        let node = self.node.get();
         let stay = node.members.iter().filter(|it| it.is_node && !node.departed.contains_key(&it.node_id));
         Some(stay.map(|member| member.wg_ip).collect())
     }

@@ -109,7 +109,7 @@ impl<P: Peers + 'static> Running<P> {
     }
 
     pub async fn unlock(&self) {
-        self.facts.statements().load(Publisher::for_test());
+        self.facts.statements.load(Publisher::for_test());
         self.setup.settings.ask(Load).await.unwrap();
         self.facts.set_volume_ready(true);
     }
@@ -167,7 +167,7 @@ impl Peers for Others {
     }
 
     async fn ask_network(&self, node: Ipv4Addr) -> Answer<Option<Progress>> {
-        Answer::At(self.0.borrow()[&node].settings_in_use().progress)
+        Answer::At(self.0.borrow()[&node].decisions.settings_in_use().progress)
     }
 }
 
@@ -192,7 +192,7 @@ impl Node {
             &Quiet,
         );
         facts.set_identity(Identity { node_id: orama_protocol::node_id(wg_ip), wg_ip, first: None });
-        facts.statements().attach(volume.path(), Authority::Gateway);
+        facts.statements.attach(volume.path(), Authority::Gateway);
         mesh.borrow_mut().insert(wg_ip, facts.clone());
         let mut settings = Running::attach(&facts, &Link::default(), Some(keeper), &[], volume.path());
         settings.partition = Some(partition);
@@ -205,12 +205,16 @@ impl Node {
     async fn hears(&self, sequence: u64, interface: &str) {
         let document =
             Document::parse(&format!("network.interface = '{interface}'"), &Document::default()).unwrap();
-        self.facts.statements().accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
+        self.facts.statements.accept(document.draft("ours", sequence, &[0; 32]).unwrap()).await.unwrap();
     }
 
     async fn reaches(&self, sequence: u64, network: NetworkChange) {
-        let is_there = || self.facts.settings_in_use().progress == Some(Progress { sequence, network });
-        until(&format!("{network:?} at {sequence}"), || is_there() && self.facts.trials().is_empty()).await;
+        let is_there =
+            || self.facts.decisions.settings_in_use().progress == Some(Progress { sequence, network });
+        until(&format!("{network:?} at {sequence}"), || {
+            is_there() && self.facts.profiles.trials().is_empty()
+        })
+        .await;
     }
 }
 
@@ -241,7 +245,7 @@ async fn a_panic_during_a_trial_restores_the_old_network_and_the_trial_is_repeat
     node.card.is_slow.set(true);
     node.hears(1, "good").await;
     until("it has switched", || node.card.is_on("good")).await;
-    assert_eq!(node.facts.trials(), [Trial::Network]);
+    assert_eq!(node.facts.profiles.trials(), [Trial::Network]);
     node.actors.panic_settings().await;
     node.actors.panic_trials().await;
     node.card.is_slow.set(false);

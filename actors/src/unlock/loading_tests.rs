@@ -7,7 +7,7 @@ use orama_volume::DirectoryVolume;
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::registry::Registry;
+use crate::registry::ActorRegistry;
 use crate::shared::supervise::{Link, supervise_forever};
 use crate::trials::tests::Quiet;
 use crate::unlock::{Close, UnlockSettings};
@@ -48,7 +48,7 @@ impl Handler<Verified> for UnlockActor {
 #[actix::test]
 async fn the_volume_is_ready_after_each_reader_has_loaded_in_turn_unless_it_was_closed_meanwhile() {
     for is_closed in [false, true] {
-        let (registry, folder) = (Registry::default(), tempfile::tempdir().unwrap());
+        let (registry, folder) = (ActorRegistry::default(), tempfile::tempdir().unwrap());
         let (asked, permits) = (Rc::new(RefCell::new(Vec::new())), Rc::new(Semaphore::new(1)));
         let readers = ["first", "second"].map(|name| {
             let (link, reader) = (Link::default(), Reader(name, asked.clone(), permits.clone()));
@@ -62,12 +62,12 @@ async fn the_volume_is_ready_after_each_reader_has_loaded_in_turn_unless_it_was_
         let loaded = unlock.send(Verified);
         until("the second reader", || asked.borrow().len() == 4).await;
         assert_eq!(*asked.borrow(), ["first", "first", "second", "second"]);
-        assert!(!registry.facts.node().volume_ready);
+        assert!(!registry.facts.node.get().volume_ready);
         if is_closed {
             unlock.send(Close).await.unwrap().unwrap();
         }
         permits.add_permits(1);
         loaded.await.unwrap();
-        assert_eq!(registry.facts.node().volume_ready, !is_closed);
+        assert_eq!(registry.facts.node.get().volume_ready, !is_closed);
     }
 }

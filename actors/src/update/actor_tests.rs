@@ -422,15 +422,15 @@ async fn a_node_reports_the_minimum_age_only_while_it_waits_for_it() {
     };
     let current = start(all[0], &[1; 8192]);
     current.wait(|status| status.newest.is_some()).await;
-    assert_eq!(current.facts.awaited_age_hours(), None, "it runs that release");
+    assert_eq!(current.facts.node.awaited_age_hours(), None, "it runs that release");
 
     let node = start(all[1], &[0; 8192]);
     let status = node.wait(|status| status.newest.is_some()).await;
-    assert_eq!((status.state, node.facts.awaited_age_hours()), (UpdateState::Idle, Some(48)));
+    assert_eq!((status.state, node.facts.node.awaited_age_hours()), (UpdateState::Idle, Some(48)));
 
     node.order(UpdateOrder::Check).await;
     node.wait(|status| status.state == UpdateState::Ready).await;
-    assert_eq!(node.facts.awaited_age_hours(), None);
+    assert_eq!(node.facts.node.awaited_age_hours(), None);
 }
 
 #[actix::test]

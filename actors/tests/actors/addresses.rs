@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::{App, HttpResponse, HttpServer, web};
-use orama_actors::boot::machine::Phase;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_mesh::PeerStatus;
 use orama_protocol::peers::{Endpoints, HEARD_PATH, PeerEndpoint};
 use orama_volume::{DataVolume, DirectoryVolume, Probe};
@@ -46,7 +46,7 @@ async fn a_new_address_survives_a_stale_list_and_a_power_cut() {
     let (guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
     enroll(base.path(), &guardians).await;
     let (node, volume) = boot_volume(base.path(), &guardians);
-    until("the record is read", || node.registry.facts.custody().is_some()).await;
+    until("the record is read", || node.registry.facts.keys.custody().is_some()).await;
     let at = |text: &str| Some(text.parse::<SocketAddr>().unwrap());
     in_wireguard(&node, 12, |peer| (peer.endpoint, peer.last_handshake) = (at("203.0.113.12:51820"), None));
     in_wireguard(&node, 254, |peer| peer.endpoint = at("203.0.113.254:40000"));

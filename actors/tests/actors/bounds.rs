@@ -27,9 +27,10 @@ async fn boot(base: &Path, guardians: &Guardians) -> (Node, Arc<DirectoryVolume>
     let options = Options { custody: true, owner: Some(owner), ..Options::without_gateway(guardians.port) };
     let node = power_on_with(volume.clone(), options);
     let facts = &node.registry.facts;
-    facts.statements().attach(volume.root(), Authority::owner(owner, &key(1).to_string()));
+    facts.statements.attach(volume.root(), Authority::owner(owner, &key(1).to_string()));
     actix_rt::spawn(checkpoint::follow(node.registry.clone()));
-    until("the key is reshared", || facts.custody().is_some_and(|(it, _)| it.generation > before)).await;
+    until("the key is reshared", || facts.keys.custody().is_some_and(|(it, _)| it.generation > before)).await;
+    facts.statements.read_volume();
     (node, volume)
 }
 
@@ -104,13 +105,13 @@ async fn a_checkpoint_removes_machines_whose_dismissal_the_node_never_saw_also_a
         tell(&node, 1, with_holders([member(ip(0), known)])).await;
         assert!(has_peer(&node, known));
         volume.crash_at(point);
-        node.registry.facts.statements().accept(signed(1, &[(0, known), (1, unknown)])).await.unwrap();
+        node.registry.facts.statements.accept(signed(1, &[(0, known), (1, unknown)])).await.unwrap();
         until("the power is cut", || volume.probe().is_err()).await;
 
         let (node, volume) = boot(base.path(), &guardians).await;
         until("the removed peer is dropped", || !has_peer(&node, known)).await;
         // A later checkpoint that omits the removed machines does not bring them back.
-        node.registry.facts.statements().accept(signed(2, &[(2, key(103))])).await.unwrap();
+        node.registry.facts.statements.accept(signed(2, &[(2, key(103))])).await.unwrap();
         until("the header has both checkpoints", || header(&volume).removed.len() == 3).await;
         tell(&node, 2, with_holders([member(ip(0), known), member(ip(1), unknown)])).await;
         assert!(!has_peer(&node, known) && !has_peer(&node, unknown), "{point:?}");

@@ -11,9 +11,9 @@ use crate::support::guardians::{self, Guardians};
 use crate::support::{Node, Options, power_on_with, until};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use orama_actors::boot::event::BootEvent;
-use orama_actors::boot::machine::{Event, Phase};
 use orama_actors::custody::{PeersProblem, SetPeers};
+use orama_actors::shared::lifecycle::BootEvent;
+use orama_actors::shared::lifecycle::machine::{Event, Phase};
 use orama_actors::unlock::GUARDIAN_TIMEOUT;
 use orama_config::settings::Settings;
 use orama_keyshare::VolumeKey;
@@ -60,7 +60,7 @@ pub fn boot(base: &Path, guardians: &Guardians) -> Powered {
 }
 
 pub async fn wait_custody(node: &Node, expect: impl Fn(&CustodyStatus) -> bool) -> CustodyStatus {
-    let custody = || match node.registry.facts.custody() {
+    let custody = || match node.registry.facts.keys.custody() {
         Some((custody, _)) if expect(&custody) => Ok(custody),
         other => Err(Box::new((other.map(|(custody, _)| custody), node.console.lines()))),
     };
@@ -140,7 +140,7 @@ async fn a_key_follows_the_cluster_and_is_not_split_without_need() {
     assert_eq!(set_peers(&node, 4, &[]).await.unwrap(), 4, "the same revision again is nothing new");
     assert!(matches!(set_peers(&node, 5, &[1, 1]).await, Err(PeersProblem::List(_))));
     assert_eq!(node.mesh.peers(), Some(6));
-    assert_eq!(node.registry.facts.custody().unwrap().1, 4);
+    assert_eq!(node.registry.facts.keys.custody().unwrap().1, 4);
     set_peers(&node, 5, &[0, 1, 2, 3, sixth]).await.unwrap();
     assert_eq!(node.mesh.peers(), Some(5), "it keeps no share any more");
 }

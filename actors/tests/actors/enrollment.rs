@@ -7,11 +7,11 @@ use crate::support::gateway::{self, Gateway};
 use crate::support::guardians::Guardians;
 use crate::support::{Options, power_on, power_on_checking};
 use orama_actors::boot::ShutDown;
-use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::enroll::introduction::UseGateway;
 use orama_actors::enroll::preflight::Conditions;
 use orama_actors::enroll::{EnrollMode, Pin};
 use orama_actors::shared::facts::Scope;
+use orama_actors::shared::lifecycle::machine::{Exit, Phase};
 use orama_protocol::enroll::{ENROLL_FRAME_LIMIT_BYTES, GatewayIntroduction, GatewayMessage, NodeMessage};
 use orama_testing::wait::until;
 use orama_volume::DirectoryVolume;
@@ -47,7 +47,7 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
     let NodeMessage::Accepted { agent_token } = socket.heard().await else { panic!("not accepted") };
     assert_eq!(
-        node.registry.facts.node().phase,
+        node.registry.facts.node.get().phase,
         Phase::Enrolling,
         "nothing is made before the gateway's word"
     );
@@ -69,7 +69,7 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
             node.console.lines()
         );
     }
-    let token = node.registry.facts.node().api_token.unwrap();
+    let token = node.registry.facts.node.get().api_token.unwrap();
     assert_eq!(token.scope, Scope::Full);
     let digest: [u8; 32] = {
         use sha2::Digest;
@@ -95,7 +95,7 @@ async fn a_node_enrolls_runs_and_comes_back_after_a_reboot() {
     assert!(again.console.says("shares gathered 3 of 5"));
     assert!(!again.console.says("registration code"), "an enrolled node shows no code");
     assert!(std::net::TcpStream::connect(again.page).is_err(), "and opens no port 9999");
-    assert_eq!(again.registry.facts.node().api_token.unwrap().digest, digest);
+    assert_eq!(again.registry.facts.node.get().api_token.unwrap().digest, digest);
     assert_eq!(gateway.handshakes(), handshakes, "an enrolled node called the gateway");
 }
 
@@ -132,7 +132,7 @@ async fn a_gateway_that_the_owner_names_must_bring_his_word_for_the_node() {
     node.registry.enroll.ask(UseGateway(named)).await.unwrap().unwrap();
     socket.say(&GatewayMessage::Waiting).await;
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
-    let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
+    let NodeMessage::Refused { reason, .. } = socket.heard().await else { panic!("not refused") };
     assert!(reason.contains("no admission signed by the owner"), "{reason}");
     assert_eq!(gateway.handshakes(), 1, "it connected before the introduction, or again after the repeat");
 }
@@ -148,9 +148,9 @@ async fn a_bad_configuration_is_refused_and_the_node_stays_enrollable() {
     let mut config = gateway::config();
     config.peers.truncate(2);
     socket.say(&GatewayMessage::Configure { config, recovery: None }).await;
-    let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
+    let NodeMessage::Refused { reason, .. } = socket.heard().await else { panic!("not refused") };
     assert!(reason.contains("peers names 2 guardians"), "{reason}");
-    assert_eq!(node.registry.facts.node().phase, Phase::Enrolling);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::Enrolling);
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
     assert!(matches!(socket.heard().await, NodeMessage::Accepted { .. }));
 }
@@ -168,7 +168,7 @@ async fn a_machine_that_would_be_stranded_is_refused_until_that_is_fixed() {
     socket.hello().await;
     socket.say(&GatewayMessage::Waiting).await;
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: None }).await;
-    let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
+    let NodeMessage::Refused { reason, .. } = socket.heard().await else { panic!("not refused") };
     assert_eq!(Some(reason), overlap.lock().unwrap().take());
     assert!(!base.path().join("header.json").exists(), "nothing was formatted");
 
@@ -205,7 +205,7 @@ async fn messages_out_of_turn_oversize_and_garbage_end_the_socket_and_nothing_el
     let (second, same_key) = socket.hello().await;
     assert_ne!(first, second, "a rejected code is replaced");
     assert_eq!(key, same_key);
-    assert_eq!(node.registry.facts.node().phase, Phase::Enrolling);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::Enrolling);
     assert!(!base.path().join("header.json").exists(), "nothing was formatted");
 }
 

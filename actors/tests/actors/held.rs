@@ -11,9 +11,9 @@ use crate::support::enrolled::{enrolled, provision_as, setup};
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on_with};
 use actix_web::dev::ServerHandle;
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::Dismiss;
 use orama_actors::held::HeldShares;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::shared::socket::AgentSocket;
 use orama_actors::unlock::{GuardianClient, NodeSetup};
 use orama_keyshare::collector::Failure;
@@ -137,7 +137,7 @@ async fn a_waiting_node_gives_what_it_has_and_takes_nothing() {
     keeper.running().await;
     keeper.client('a').put(OWN, "one", 1, b"a share").await.unwrap();
     assert_eq!(*keeper.client('a').get(OWN, "one").await.unwrap(), *b"a share");
-    let status = keeper.node.registry.facts.held().unwrap();
+    let status = keeper.node.registry.facts.keys.held().unwrap();
     assert_eq!((status.secrets, status.owners, status.writable), (1, 1, true));
     keeper.volume.cut_power();
     drop(keeper);
@@ -162,7 +162,7 @@ async fn a_waiting_node_gives_what_it_has_and_takes_nothing() {
         })
         .await;
     assert!(matches!(locked, (Err(FactsError::Locked(_)), Err(DeleteError::Locked(_)), 0)));
-    let status = keeper.node.registry.facts.held().unwrap();
+    let status = keeper.node.registry.facts.keys.held().unwrap();
     assert_eq!((status.secrets, status.owners, status.writable), (1, 1, false));
     assert!(keeper.node.console.says("guardian serves 1 secrets of 1 nodes before the volume is open"));
 
@@ -173,7 +173,7 @@ async fn a_waiting_node_gives_what_it_has_and_takes_nothing() {
     client.put(OWN, "two", 1, b"more").await.unwrap();
     client.delete(OWN, "one").await.unwrap();
     assert_eq!(client.list(OWN).await.unwrap(), ["two"]);
-    assert!(keeper.node.registry.facts.held().unwrap().writable);
+    assert!(keeper.node.registry.facts.keys.held().unwrap().writable);
 }
 
 #[actix::test]
@@ -278,7 +278,7 @@ async fn many_at_once_and_the_nodes_own_record_lose_nothing() {
         put.unwrap();
     }
     until("the reshare", || {
-        keeper.node.registry.facts.custody().is_some_and(|(custody, _)| custody.generation >= 2)
+        keeper.node.registry.facts.keys.custody().is_some_and(|(custody, _)| custody.generation >= 2)
     })
     .await;
     keeper.volume.cut_power();
@@ -318,7 +318,7 @@ async fn what_was_edited_outside_is_an_alarm_and_nothing_runs() {
             alarms.iter().any(|alarm| alarm.contains("cannot verify the shares stored in the header")),
             "{alarms:?}"
         );
-        assert!(!node.registry.facts.node().volume_ready);
+        assert!(!node.registry.facts.node.get().volume_ready);
     }
 }
 
@@ -455,7 +455,7 @@ async fn a_dismissal_deletes_the_shares_of_its_machine_and_not_of_the_next_with_
     let owner = Some(removed::wallet().public_key().address());
     let keeper = boot_with(DirectoryVolume::power_on(base.path()).unwrap(), &guardians, owner).await;
     keeper.running().await;
-    crate::support::until("the record is read", || keeper.node.registry.facts.custody().is_some()).await;
+    crate::support::until("the record is read", || keeper.node.registry.facts.keys.custody().is_some()).await;
     // This test's requests come from this address.
     let ip = Ipv4Addr::LOCALHOST;
     let with = |key: Option<u8>| {

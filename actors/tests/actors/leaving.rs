@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::support::enrolled::enrolled;
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on_with};
-use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::boot::{Leave, LeaveRefused, ShutDown};
+use orama_actors::shared::lifecycle::machine::{Exit, Phase};
 use orama_testing::wait::until;
 use orama_volume::{CrashPoint, DataVolume, DirectoryVolume, LeaveError, Probe, WriteStateError};
 
@@ -159,7 +159,7 @@ async fn without_the_mark_the_node_stays_and_with_it_the_record_is_written_no_mo
     node.wait_for(Phase::Running, SOON).await;
     volume.crash_at(CrashPoint::BeforeMark);
     assert!(matches!(leave(&node).await, Err(LeaveRefused::Mark(_))));
-    assert_eq!(node.registry.facts.node().phase, Phase::Running);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::Running);
     assert!(ALL.iter().all(|index| !guardians.generations(*index).is_empty()), "it is still wanted");
 
     let volume = DirectoryVolume::power_on(base.path()).unwrap();

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{CustodySettings, VerifyShares};
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::unlock::{GUARDIAN_TIMEOUT, GuardianClient};
 
 use crate::custody::{Powered, boot, fresh, set_peers, wait_custody};
@@ -31,7 +31,7 @@ fn a_loss_is_noticed_within_a_minute() {
 async fn one_lost_share_is_an_alarm_until_after_the_reshare() {
     let (guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
     let node = settled(base.path(), &guardians).await;
-    let alarm = || node.registry.facts.alarms().into_iter().find(|alarm| alarm.name == "shares");
+    let alarm = || node.registry.facts.alarms.active().into_iter().find(|alarm| alarm.name == "shares");
     guardians.lose_all(2);
     until("the alarm is raised", || alarm().is_some_and(|it| it.text.ends_with(&guardians::node_id(2))))
         .await;

@@ -57,7 +57,7 @@ async fn node(last: u8, base: &std::path::Path, guardians: &Guardians, wallet: &
     provision_as(setup, base, guardians, None).await.unwrap();
     let owner = Some(wallet.public_key().address());
     let node = power_on(base, Options { custody: true, owner, ..Options::without_gateway(guardians.port) });
-    let mut facts = node.registry.facts.watch();
+    let mut facts = node.registry.facts.node.watch();
     let ready = tokio::time::timeout(SOON, facts.wait_for(|facts| facts.volume_ready)).await;
     drop(ready.expect("an open volume").unwrap());
     node
@@ -80,7 +80,7 @@ async fn a_node_that_was_off_meets_who_joined_meanwhile() {
     let other = node(51, stayed.path(), &guardians, &wallet).await;
     told(&other, 2, vec![peer(50, &wallet), newcomer, forged]).await;
     let known = |node: &Node| -> Vec<Ipv4Addr> {
-        node.registry.facts.node().members.iter().map(|member| member.wg_ip).collect()
+        node.registry.facts.node.get().members.iter().map(|member| member.wg_ip).collect()
     };
     assert_eq!((known(&late), known(&other)), (vec![ip(51)], vec![ip(50), ip(62)]));
 

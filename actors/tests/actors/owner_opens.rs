@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::support::{Node, Options, past_rate_limit, power_on};
-use orama_actors::boot::machine::Phase;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::unlock::{GetGenesisKey, OwnerRejection, OwnerUnlock};
 use orama_keyshare::VolumeKey;
 use orama_mesh::PrivateKey;
@@ -117,7 +117,7 @@ async fn the_owner_enrolls_the_node_and_gets_its_token() {
     let (base, token) = enrolled().await;
     let node = boot(base.path());
     node.wait_for(Phase::WaitingForOwner, SOON).await;
-    let digest = node.registry.facts.node().api_token.unwrap().digest;
+    let digest = node.registry.facts.node.get().api_token.unwrap().digest;
     assert_eq!(digest, <[u8; 32]>::from(Sha256::digest(&token)), "the header knows the token that was sent");
     let header = std::fs::read_to_string(base.path().join("token.json")).unwrap();
     assert!(header.contains("orama"), "{header}");
@@ -137,7 +137,7 @@ async fn strangers_and_replays_enroll_nothing_and_use_nothing_up() {
     let url = format!("http://{}{GENESIS_ENROLL_PATH}", node.page);
     let garbage = awc::Client::default().post(url).send_body("{").await.unwrap();
     assert_eq!(garbage.status().as_u16(), 400);
-    assert_eq!(node.registry.facts.node().phase, Phase::Enrolling);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::Enrolling);
     assert_eq!(get::<GenesisProgress>(&node, GENESIS_PROGRESS_PATH).await.state, "waiting");
 
     let (status, body) = post(&node, &sound).await;
@@ -157,7 +157,7 @@ async fn only_the_owner_with_the_key_and_a_fresh_challenge_opens_the_volume() {
     let (base, _) = enrolled().await;
     let node = boot(base.path());
     node.wait_for(Phase::WaitingForOwner, SOON).await;
-    let reason = node.registry.facts.node().reason;
+    let reason = node.registry.facts.node.get().reason;
     assert!(reason.contains("orama node unlock --genesis"), "{reason}");
     let first = given(&node).await;
     let sealed = sealed_from_text(&first.sealed_key).unwrap();
@@ -182,7 +182,7 @@ async fn only_the_owner_with_the_key_and_a_fresh_challenge_opens_the_volume() {
     assert!(matches!(hasty, Err(OwnerRejection::TooSoon(_))), "{hasty:?}");
     let replayed = past_rate_limit(async || bring(&node, &key, answer(&owner(), &second)).await).await;
     assert!(matches!(replayed, Err(OwnerRejection::Challenge(_))), "{replayed:?}");
-    assert_eq!(node.registry.facts.node().phase, Phase::WaitingForOwner);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::WaitingForOwner);
 
     let opened = bring(&node, &key, answer(&owner(), &third)).await;
     assert!(opened.is_ok(), "a refusal for haste uses nothing up: {opened:?}");

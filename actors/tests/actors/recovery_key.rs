@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::support::gateway::{self, Gateway};
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, past_rate_limit, power_on, power_on_with};
-use orama_actors::boot::machine::Phase;
 use orama_actors::enroll::EnrollMode;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::unlock::{GetChallenge, GetGenesisKey, GetRecoveryKey, OwnerRejection, OwnerUnlock};
 use orama_keyshare::VolumeKey;
 use orama_mesh::{PrivateKey, PublicKey};
@@ -66,16 +66,16 @@ async fn enrolled(base: &Path, gateway: &mut Gateway, guardians: &Guardians) -> 
     // A recovery request that another wallet signed is refused.
     let forged = wish(&own, &operator, &SecretKey::from_bytes(&[0x22; 32]).unwrap());
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery: Some(forged) }).await;
-    let NodeMessage::Refused { reason } = socket.heard().await else { panic!("not refused") };
+    let NodeMessage::Refused { reason, .. } = socket.heard().await else { panic!("not refused") };
     assert!(reason.contains("not by the owner of this node's image"), "{reason}");
-    assert_eq!(node.registry.facts.node().phase, Phase::Enrolling);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::Enrolling);
 
     let recovery = Some(wish(&own, &operator, &owner()));
     socket.say(&GatewayMessage::Configure { config: gateway::config(), recovery }).await;
     assert!(matches!(socket.heard().await, NodeMessage::Accepted { .. }));
     socket.say(&GatewayMessage::Registered).await;
     let NodeMessage::Recovery { answer } = socket.outcome().await else { panic!("no recovery key") };
-    assert_eq!(node.registry.facts.node().phase, Phase::Provisioning);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::Provisioning);
     socket.say(&GatewayMessage::RecoveryKept).await;
     assert!(matches!(socket.outcome().await, NodeMessage::Provisioned));
     node.wait_for(Phase::Running, SOON).await;
@@ -186,7 +186,7 @@ async fn the_recovered_key_is_stored_although_the_first_mount_cannot_read_the_he
     let _ = std::fs::remove_file(&held);
     std::fs::create_dir(&held).unwrap();
     bring(&node, UnlockKind::Recovery, &kept.key, UnlockKind::Recovery).await.unwrap();
-    let reason = || node.registry.facts.node().reason;
+    let reason = || node.registry.facts.node.get().reason;
     until("the failed mount", || reason().contains("cannot read the shares stored in the header")).await;
     std::fs::remove_dir(&held).unwrap();
 
@@ -209,7 +209,7 @@ async fn without_the_gateways_word_that_it_has_the_key_nothing_is_committed() {
     assert!(matches!(socket.outcome().await, NodeMessage::Recovery { .. }));
     socket.hang_up().await;
     node.wait_for(Phase::Enrolling, SOON).await;
-    let reason = node.registry.facts.node().reason;
+    let reason = node.registry.facts.node.get().reason;
     assert!(reason.contains("cannot give the operator the recovery key"), "{reason}");
     let found = DirectoryVolume::power_on(base.path()).unwrap().probe();
     assert!(matches!(found, Ok(Probe::Unfinished { .. })));

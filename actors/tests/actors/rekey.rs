@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{CheckKey, RenewRecovery, RenewalProblem};
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::unlock::{GetGenesisKey, Keeper, OwnerUnlock, Recovered, RecoverySeal};
 use orama_keyshare::VolumeKey;
 use orama_protocol::diagnosis::CheckResult;
@@ -197,7 +197,7 @@ async fn the_former_key_stays_through_a_full_disk_and_a_second_succession_until_
     succeed(base.path(), FOUNDER, &[2, 3]);
     let running = boot(base.path(), &guardians).await;
     let warns =
-        |node: &Node, text: &str| node.registry.facts.node().alarms.iter().any(|it| it.contains(text));
+        |node: &Node, text: &str| node.registry.facts.node.get().alarms.iter().any(|it| it.contains(text));
     // A folder in its place keeps the temporary file of `agent/rekey` from being written, as a full disk
     // would.
     let obstacle = base.path().join("mounted/agent/.rekey.new");
@@ -249,5 +249,5 @@ async fn a_check_proves_the_shares_names_missing_ones_and_still_vouches_for_the_
         assert_eq!((found.shares, &found.fingerprints[..]), (expected, &fingerprints[..]), "{found:?}");
         assert_eq!(found.detail.contains(&crate::support::guardians::node_id(0)), down > 0, "{found:?}");
     }
-    assert_eq!(node.registry.facts.alarms(), []);
+    assert_eq!(node.registry.facts.alarms.active(), []);
 }

@@ -3,9 +3,9 @@
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{Dismiss, Expel, SetPeers};
 use orama_actors::shared::facts::Departure;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::unlock::NodeSetup;
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::peers::{Dismissal, Peer, PeerList, Reach};
@@ -95,14 +95,17 @@ async fn a_removed_node_that_holds_a_share_reaches_only_the_guardian() {
         limits
     };
     assert_eq!(limits(&node), [(OPERATOR, Reach::AllButGuardian)]);
-    assert!(node.registry.facts.is_operator(OPERATOR) && !node.registry.facts.is_operator(guardians::ip(0)));
+    assert!(
+        node.registry.facts.membership.is_operator(OPERATOR)
+            && !node.registry.facts.membership.is_operator(guardians::ip(0))
+    );
 
     // With three guardians down no reshare can finish, so the removed nodes keep their shares.
     for index in 0..3 {
         guardians.stop(index).await;
     }
     node.start_custody(guardians.port);
-    until("the record is read", || node.registry.facts.custody().is_some()).await;
+    until("the record is read", || node.registry.facts.keys.custody().is_some()).await;
     tell(&node, 1, holders()).await;
     dismiss(&node, guardians::ip(0), key(11)).await;
     for _ in 0..2 {
@@ -111,7 +114,7 @@ async fn a_removed_node_that_holds_a_share_reaches_only_the_guardian() {
     let fenced = |index| (guardians::ip(index), Reach::GuardianOnly);
     let expected = [fenced(0), fenced(1), (OPERATOR, Reach::AllButGuardian)];
     assert_eq!((limits(&node), node.mesh.peers()), (expected.to_vec(), Some(6)));
-    assert_eq!(node.registry.facts.node().departed.get(&guardians::node_id(1)), Some(&Departure::Gone));
+    assert_eq!(node.registry.facts.node.get().departed.get(&guardians::node_id(1)), Some(&Departure::Gone));
     tell(&node, 2, holders()).await;
     assert_eq!(limits(&node), expected, "a gateway's list brought them back");
 

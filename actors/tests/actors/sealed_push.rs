@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::support::gateway;
 use crate::support::guardians::Guardians;
 use crate::support::{Node, Options, power_on};
-use orama_actors::boot::machine::Phase;
 use orama_actors::enroll::EnrollMode;
 use orama_actors::enroll::sealed_push::Seal;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_testing::wait::until;
 
 const SOON: Duration = orama_testing::wait::LIMIT;
@@ -64,7 +64,7 @@ async fn an_existing_gateway_enrolls_a_node() {
     assert_eq!(push(&node, &code, seal.close(b"{}").unwrap()).await.0, 400);
     let (status, _) = push(&node, &code, "x".repeat(orama_protocol::BODY_LIMIT_BYTES + 1)).await;
     assert_eq!(status, 413);
-    assert_eq!(node.registry.facts.node().phase, Phase::Enrolling);
+    assert_eq!(node.registry.facts.node.get().phase, Phase::Enrolling);
 
     let (status, answer) = push(&node, &code, good).await;
     assert_eq!(status, 200, "{answer}");

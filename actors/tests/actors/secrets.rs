@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_web::{App, HttpServer, web};
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::Record;
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::secrets::{self, SecretsError};
 use orama_actors::shared::facts::{ApiToken, Facts, Member, Scope};
 use orama_actors::shared::lifecycle::Load;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::statements;
 use orama_actors::unlock::NodeSetup;
 use orama_config::grant::{self, Applicant, Credentials, Entitlement};
@@ -73,19 +73,21 @@ impl Machine {
 
     async fn boot(&self) -> Running {
         self.boot_with(|registry, record, root| {
-            registry.facts.statements().attach(root, Authority::Gateway);
-            secrets::follow(&registry.facts, &registry.services, record, root, PAUSE);
+            registry.facts.statements.attach(root, Authority::Gateway);
+            let ActorRegistry { secrets, facts, services, restarts, .. } = registry;
+            secrets::start(secrets, facts, services, record, root, PAUSE, restarts);
         })
         .await
     }
 
-    async fn boot_with(&self, start: impl FnOnce(&Registry, Record, &Path)) -> Running {
+    async fn boot_with(&self, start: impl FnOnce(&ActorRegistry, Record, &Path)) -> Running {
         let volume = Arc::new(DirectoryVolume::power_on(self.base.path()).unwrap());
         let node = power_on_with(volume.clone(), Options::without_gateway(self.guardians.port));
         let (facts, record) = (node.registry.facts.clone(), Record::new(volume.clone(), None));
         start(&node.registry, record.clone(), volume.root());
         node.wait_for(Phase::Running, orama_testing::wait::LIMIT).await;
-        orama_actors::shared::roles::reread(&facts, &record).await.unwrap();
+        facts.statements.read_volume();
+        orama_actors::custody::publish_machines(&facts, &record).await.unwrap();
         let peer = Member { wg_ip: ip(self.peer), node_id: node_id(ip(self.peer)), is_node: true };
         facts.set_members(vec![peer], Default::default());
         facts.set_finalized(true);
@@ -135,9 +137,9 @@ impl Machine {
     async fn has_switched(&self, running: &Running, secret: &Redacted) {
         let digest = self.token(secret);
         until("the header has the new token", || running.header().agent_token_sha256 == digest).await;
-        assert_eq!(running.facts.api_token(), Some(ApiToken { digest, scope: Scope::Full }));
+        assert_eq!(running.facts.node.api_token(), Some(ApiToken { digest, scope: Scope::Full }));
         assert_eq!(running.header().first_token_sha256, Some(self.first_token));
-        assert_eq!(running.facts.secrets().first_token().unwrap().digest, self.first_token);
+        assert_eq!(running.facts.secrets.first_token().unwrap().digest, self.first_token);
         assert!(!running.volume.root().join("agent/cluster.secret").exists());
         let operator = secrets::agent_token(running.volume.root()).unwrap().operator_sha256();
         let held =
@@ -148,11 +150,11 @@ impl Machine {
 
 impl Running {
     async fn hears(&self, body: &impl Body) {
-        self.facts.statements().accept(statement::draft("cluster", 1, body).unwrap()).await.unwrap();
+        self.facts.statements.accept(statement::draft("cluster", 1, body).unwrap()).await.unwrap();
     }
 
     fn status(&self) -> NodeSecrets {
-        self.facts.secrets().status().unwrap_or_default()
+        self.facts.secrets.status().unwrap_or_default()
     }
 
     fn header(&self) -> EarlyState {
@@ -180,7 +182,7 @@ async fn a_second_node_prepares_and_switches_by_itself() {
     until("the holder waits for the roles", || says("until the owner's roles statement has arrived")).await;
     first.hears(&Roles::default()).await;
     until("the second node is prepared", || second.status().prepared == Some(1)).await;
-    assert_eq!((second.status().epoch, second.facts.api_token().unwrap().digest), (0, two.first_token));
+    assert_eq!((second.status().epoch, second.facts.node.api_token().unwrap().digest), (0, two.first_token));
 
     for _repeated in 0..2 {
         secrets::commit(&first.facts, 1).await.unwrap();
@@ -221,7 +223,7 @@ async fn a_node_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_ne
         for node in [&first, &second] {
             node.hears(&roles).await;
             node.hears(&rotation).await;
-            orama_actors::shared::roles::reread(&node.facts, &Record::new(node.volume.clone(), None))
+            orama_actors::custody::publish_machines(&node.facts, &Record::new(node.volume.clone(), None))
                 .await
                 .unwrap();
         }
@@ -260,16 +262,15 @@ async fn a_node_rotates_during_a_soak_period_if_its_older_release_keeps_the_secr
 #[actix::test]
 async fn a_rotation_continues_after_a_panic_of_either_actor() {
     let machine = Machine::enrolled(71, 72).await;
-    let mut reader = None;
-    let start = |Registry { facts, services, finalizer, restarts, .. }: &Registry,
+    let reader = Default::default();
+    let start = |ActorRegistry { facts, services, finalizer, restarts, .. }: &ActorRegistry,
                  record: Record,
                  root: &Path| {
-        reader =
-            Some(statements::start(facts, (record.clone(), None), root, finalizer.clone(), PAUSE, restarts));
-        secrets::start(facts, services, record, root, PAUSE, restarts);
+        statements::start(&reader, facts, (record.clone(), None), root, finalizer.clone(), PAUSE, restarts);
+        secrets::start(&Default::default(), facts, services, record, root, PAUSE, restarts);
     };
     let running = machine.boot_with(start).await;
-    reader.unwrap().ask(Load).await.unwrap();
+    reader.ask(Load).await.unwrap();
     let (secret, rotation, granted) = machine.rotation(&running, 1).await;
     running.hears(&rotation).await;
     secrets::accept(&running.facts, granted).await.unwrap();
@@ -280,7 +281,7 @@ async fn a_rotation_continues_after_a_panic_of_either_actor() {
         let is_back = || (task.status().restarts, task.status().state) == (1, orama_runtime::State::Running);
         until("the actor is rebuilt", is_back).await;
     }
-    assert_eq!(running.facts.statements().report(false).await.unwrap().held[Rotation::KIND].sequence, 1);
+    assert_eq!(running.facts.statements.report(false).await.unwrap().held[Rotation::KIND].sequence, 1);
     assert_eq!(running.status().prepared, Some(1));
     secrets::commit(&running.facts, 1).await.unwrap();
     machine.has_switched(&running, &secret).await;

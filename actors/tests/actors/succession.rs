@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{Dismiss, Record, SetPeers};
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_protocol::peers::{Dismissal, Peer, PeerList};
 use orama_volume::{CrashPoint, DirectoryVolume};
 use orama_wallet::owner::{Holder, Owner, OwnerError, Succession, join};
@@ -61,7 +61,7 @@ async fn a_node_that_was_off_follows_a_list_and_refuses_the_former_owner() {
     enroll(base.path(), &guardians).await;
     let node = boot(base.path(), &guardians, true);
     node.wait_for(Phase::Running, SOON).await;
-    until("the record is read", || node.registry.facts.custody().is_some()).await;
+    until("the record is read", || node.registry.facts.keys.custody().is_some()).await;
 
     // The founder admitted node 31 before the succession, and node 32 after it.
     let owner = successor(1, [8, 9], &[&machine(31).to_string()]);
@@ -73,7 +73,8 @@ async fn a_node_that_was_off_follows_a_list_and_refuses_the_former_owner() {
         [holders(), vec![by(31, &[FOUNDER]), by(32, &[FOUNDER]), by(33, &[8, 9]), by(34, &[8])]].concat();
     let list = PeerList { revision: 1, peers, successions: Some(text(&owner)), ..PeerList::default() };
     node.registry.custody.ask(SetPeers(list)).await.unwrap().unwrap();
-    let is_member = |last| node.registry.facts.node().members.iter().any(|member| member.wg_ip == ip(last));
+    let is_member =
+        |last| node.registry.facts.node.get().members.iter().any(|member| member.wg_ip == ip(last));
     until("the list is applied", || is_member(33)).await;
     assert_eq!([31, 32, 34].map(is_member), [true, false, false]);
 
@@ -104,7 +105,7 @@ async fn a_power_cut_leaves_one_owner_and_a_node_that_unlocks() {
             Options { custody: false, owner: Some(founder()), ..Options::without_gateway(guardians.port) };
         let node = power_on_with(volume.clone(), options);
         node.wait_for(Phase::Running, SOON).await;
-        assert_eq!(node.registry.facts.owner(founder()), known, "before {cut:?}");
+        assert_eq!(node.registry.facts.node.owner(founder()), known, "before {cut:?}");
         let record = Record::new(volume.clone(), Some(founder()));
         let write = async |owner: &Owner| record.write_successions(text(owner)).await;
         if let Some(point) = cut {

@@ -6,9 +6,9 @@ use crate::support::enrolled::enrolled;
 use crate::support::guardians::Guardians;
 use crate::support::{Options, power_on};
 use orama_actors::boot::ShutDown;
-use orama_actors::boot::event::BootEvent;
-use orama_actors::boot::machine::{Event, Exit, Phase, Verdict};
 use orama_actors::services::StopAll;
+use orama_actors::shared::lifecycle::BootEvent;
+use orama_actors::shared::lifecycle::machine::{Event, Exit, Phase, Verdict};
 use orama_testing::wait::{eventually, matching, until};
 
 const SOON: Duration = orama_testing::wait::LIMIT;

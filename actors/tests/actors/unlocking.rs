@@ -10,8 +10,8 @@ use crate::support::relay::Relay;
 use crate::support::{Node, Options, power_on};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use orama_actors::boot::machine::{Exit, Phase};
 use orama_actors::shared::facts::Scope;
+use orama_actors::shared::lifecycle::machine::{Exit, Phase};
 use orama_keyshare::{Envelope, Share, Threshold};
 use orama_testing::wait::assert_sooner_than;
 use orama_testing::wait::{eventually, matching, until};
@@ -121,11 +121,11 @@ async fn two_shares_only_wait_by_name_and_the_third_unlocks() {
         status.unlock.as_ref().unwrap().guardians.iter().map(|guardian| guardian.answer.as_str()).collect();
     assert_eq!(answers, ["refused", "wrong-generation", "unreachable", "good", "good"]);
     assert!(!status.healthy);
-    assert_eq!(node.registry.facts.node().api_token.unwrap().scope, Scope::ReadOnly);
+    assert_eq!(node.registry.facts.node.get().api_token.unwrap().scope, Scope::ReadOnly);
     guardians.restart(2);
     node.wait_for(Phase::Running, SOON).await;
-    assert!(node.registry.facts.unlock().unwrap().attempts >= 2);
-    assert_eq!(node.registry.facts.node().api_token.unwrap().scope, Scope::Full);
+    assert!(node.registry.facts.keys.unlock().unwrap().attempts >= 2);
+    assert_eq!(node.registry.facts.node.get().api_token.unwrap().scope, Scope::Full);
 }
 
 #[actix::test]
@@ -137,7 +137,7 @@ async fn a_holder_that_comes_up_is_asked_at_once() {
     }
     let node = boot(base.path(), &guardians);
     // Wait for the fifth pause, which is 16 s with jitter, so that an early retry is easy to tell.
-    let mut facts = node.registry.facts.watch();
+    let mut facts = node.registry.facts.node.watch();
     let long = facts.wait_for(|node| {
         ["13", "14", "15", "16", "17", "18", "19"]
             .iter()
@@ -163,7 +163,7 @@ async fn a_share_with_another_digest_names_its_guardian() {
     guardians.make_liar(2, 200, format!("\"{}\"", "x".repeat(64 * 1024))).await;
     let node = boot(base.path(), &guardians);
     node.wait_for_reason("2 of 3 shares", SOON).await;
-    let unlock = node.registry.facts.unlock().unwrap();
+    let unlock = node.registry.facts.keys.unlock().unwrap();
     let answers: Vec<_> = unlock.guardians.iter().map(|guardian| guardian.answer.as_str()).collect();
     assert_eq!(answers, ["wrong-digest", "malformed", "malformed", "good", "good"]);
     assert!(unlock.guardians[2].detail.contains("more than"), "{:?}", unlock.guardians[2]);
@@ -201,7 +201,7 @@ async fn an_edited_record_is_an_alarm_and_nothing_runs() {
     let status = node.status().await;
     assert!(status.alarms.iter().any(|alarm| alarm.contains("edited")), "{:?}", status.alarms);
     assert!(!status.healthy);
-    assert!(!node.registry.facts.node().volume_ready);
+    assert!(!node.registry.facts.node.get().volume_ready);
     assert!(!node.console.says("all services spawned"));
 }
 
@@ -302,7 +302,7 @@ async fn a_power_cut_anywhere_leaves_a_node_that_enrolls_or_unlocks() {
             let node = boot(base.path(), &guardians);
             node.wait_for(Phase::Enrolling, SOON).await;
             let again = provision(base.path(), &guardians, None).await;
-            again.unwrap_or_else(|error| panic!("{point:?}: {}", orama_actors::describe(&error)));
+            again.unwrap_or_else(|error| panic!("{point:?}: {}", orama_failure::chain(&error)));
         }
         let node = boot(base.path(), &guardians);
         node.wait_for(Phase::Running, SOON).await;
@@ -334,7 +334,7 @@ async fn an_orderly_reboot_is_announced_and_a_running_node_is_seen() {
     let options = Options { custody: true, ..Options::without_gateway(guardians.port) };
     let node = power_on(base.path(), options);
     node.wait_for(Phase::Running, SOON).await;
-    until("the node has read its record", || node.registry.facts.custody().is_some()).await;
+    until("the node has read its record", || node.registry.facts.keys.custody().is_some()).await;
     reboot(&node).await;
     unlocks_at_once_after_a_long_reboot(base.path(), &guardians).await;
 }
@@ -365,7 +365,7 @@ async fn a_stop_that_outlasts_the_announcement_of_a_reboot_causes_no_hold() {
     let mut settings = CustodySettings::new(relay.port);
     settings.show_every = Duration::from_secs(1);
     node.start_custody_with(settings);
-    until("the node has read its record", || node.registry.facts.custody().is_some()).await;
+    until("the node has read its record", || node.registry.facts.keys.custody().is_some()).await;
     node.registry.custody.ask(AnnounceReboot).await.unwrap();
     guardians.pass(20 * 60);
     // Wait for three rounds, since the first may have begun before the clocks advanced and the last may be
@@ -384,8 +384,8 @@ async fn the_power_button_closes_the_volume_and_is_announced() {
     let base = enrolled(&guardians).await;
     let node = power_on(base.path(), Options { custody: true, ..Options::without_gateway(guardians.port) });
     node.wait_for(Phase::Running, SOON).await;
-    until("the node has read its record", || node.registry.facts.custody().is_some()).await;
-    orama_actors::boot::press_power_button(&node.registry).await;
+    until("the node has read its record", || node.registry.facts.keys.custody().is_some()).await;
+    orama_actors::registry::power_button::press_power_button(&node.registry).await;
     until("the node is off", || node.power.0.lock().unwrap().is_some()).await;
     assert_eq!(node.power.0.lock().unwrap().as_deref(), Some("power off: power button"));
     assert!(!base.path().join("mounted").exists(), "the volume was closed");

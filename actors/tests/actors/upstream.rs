@@ -8,9 +8,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::join_all;
 use orama_actors::boot::Leave;
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{CustodySettings, VerifyShares};
 use orama_actors::enroll::EnrollMode;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_keyshare::lifecycle::SWEEP_PAUSE;
 use orama_mesh::PrivateKey;
 use orama_protocol::GUARDIAN_PORT;
@@ -75,7 +75,10 @@ impl Cluster {
         let cluster = Self::of(versions, None).await;
         let token = cluster.enroll(&cluster.config()).await;
         cluster.node.wait_for(Phase::Running, LIMIT).await;
-        assert_eq!(cluster.node.registry.facts.api_token().unwrap().digest[..], Sha256::digest(token)[..]);
+        assert_eq!(
+            cluster.node.registry.facts.node.api_token().unwrap().digest[..],
+            Sha256::digest(token)[..]
+        );
         wait_custody(&cluster.node, |custody| usize::from(custody.n) == versions.len()).await;
         cluster
     }

@@ -4,9 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use orama_actors::service::departures::{self, CommonServices};
+use orama_actors::membership::CommonServices;
 use orama_actors::service::seat::Seat;
 use orama_actors::shared::facts::{Departure, Facts, Identity, Member};
+use orama_actors::stand_in;
 use orama_config::statement::{Authority, draft};
 use orama_protocol::replicas::Group;
 use orama_protocol::statement::Body;
@@ -55,10 +56,10 @@ impl Agent {
             wg_ip: cluster.ip(node),
             first: Some(false),
         });
-        facts.statements().attach(&volume, Authority::Gateway);
+        facts.statements.attach(&volume, Authority::Gateway);
         facts.set_volume_ready(true);
         let common = CommonServices::new(facts.clone(), &[Arc::new(cluster.policy(node))], volume);
-        let follow = departures::follow(common.clone(), Some(AGREE_LIMIT), async move |_: &str| restart());
+        let follow = stand_in::reconcile_groups(common.clone(), AGREE_LIMIT, async move |_: &str| restart());
         let agent = Self { facts, common, cluster: Rc::clone(cluster), node, task: actix_rt::spawn(follow) };
         agent.hears(nodes, &[]);
         agent
@@ -83,17 +84,17 @@ impl Agent {
     }
 
     pub async fn accept<B: Body>(&self, sequence: u64, body: &B) {
-        self.facts.statements().accept(draft("cluster", sequence, body).unwrap()).await.unwrap();
+        self.facts.statements.accept(draft("cluster", sequence, body).unwrap()).await.unwrap();
     }
 
     /// Waits until the latest statement of this kind has been carried out or refused.
     pub async fn is_done_with<B: Body>(&self) {
-        let is_done = async || self.facts.statements().latest::<B>().filter(|latest| latest.done).map(drop);
+        let is_done = async || self.facts.statements.latest::<B>().filter(|latest| latest.done).map(drop);
         self.cluster.wait(&format!("the end of the {} statement", B::KIND), is_done).await;
     }
 
     pub fn has_alarm(&self, part: &str) -> bool {
-        self.facts.node().alarms.iter().any(|alarm| alarm.contains(part))
+        self.facts.node.get().alarms.iter().any(|alarm| alarm.contains(part))
     }
 
     pub async fn raises(&self, part: &str) {

@@ -136,7 +136,7 @@ async fn nothing_is_recovered_while_quorum_exists_or_can_return() {
     let alone = Epoch { number, source: cluster.id(1), voters: [cluster.id(1)].into(), replicas: [].into() };
     one.accept(1, &statement(&cluster, &[2, 3], alone)).await;
     one.is_done_with::<Recovery>().await;
-    assert!(one.has_alarm("cannot recover rqlite: it has quorum"), "{:?}", one.facts.node().alarms);
+    assert!(one.has_alarm("cannot recover rqlite: it has quorum"), "{:?}", one.facts.node.get().alarms);
 
     cluster.cut(1);
     insert(&cluster, 2, 0..5).await;

@@ -175,7 +175,7 @@ async fn a_bad_replica_is_found_under_writes_and_rebuilt() {
         agents[0].common.compare().await.unwrap();
         has_verdict(&cluster, &agents[0], 3, Verdict::Good).await;
     }
-    assert!(agents.iter().all(|agent| agent.facts.node().alarms.is_empty()));
+    assert!(agents.iter().all(|agent| agent.facts.node.get().alarms.is_empty()));
 
     damage(&cluster, 3, |bytes| {
         let at = bytes.windows(8).position(|text| text == b"the true").unwrap();
@@ -183,7 +183,7 @@ async fn a_bad_replica_is_found_under_writes_and_rebuilt() {
     })
     .await;
     agents[2].raises("differs from the majority; run `orama cluster rebuild").await;
-    assert!(agents[..2].iter().all(|agent| agent.facts.node().alarms.is_empty()));
+    assert!(agents[..2].iter().all(|agent| agent.facts.node.get().alarms.is_empty()));
     writes.abort();
 
     // Without node 2, node 3 is needed for quorum.
@@ -199,7 +199,7 @@ async fn a_bad_replica_is_found_under_writes_and_rebuilt() {
     agents[2].accept(2, &rebuild(&cluster, 3)).await;
     agents[2].is_done_with::<Rebuild>().await;
     ready(&cluster, 3).await;
-    cluster.wait("no alarm", async || agents[2].facts.node().alarms.is_empty().then_some(())).await;
+    cluster.wait("no alarm", async || agents[2].facts.node.get().alarms.is_empty().then_some(())).await;
     let votes = async || (agents[0].group().await.voters().len() == 3).then_some(());
     cluster.wait("its promotion", votes).await;
     ready(&cluster, 3).await;
@@ -238,7 +238,7 @@ async fn a_damaged_replica_is_rebuilt_also_if_it_leads_or_cannot_start() {
     ready(&cluster, 1).await;
     agents[1].accept(1, &rebuild(&cluster, 2)).await;
     agents[1].is_done_with::<Rebuild>().await;
-    assert!(!agents[1].has_alarm("cannot rebuild"), "{:?}", agents[1].facts.node().alarms);
+    assert!(!agents[1].has_alarm("cannot rebuild"), "{:?}", agents[1].facts.node.get().alarms);
     ready(&cluster, 2).await;
     assert_eq!(Node(&cluster, 2).value("SELECT sum(length(content)) FROM kept").await, 100_000);
 

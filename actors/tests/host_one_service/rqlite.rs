@@ -6,9 +6,10 @@ use std::rc::Rc;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
-use orama_actors::service::departures::{self, CommonServices};
+use orama_actors::membership::CommonServices;
 use orama_actors::service::seat::{self, Seat};
 use orama_actors::shared::facts::{Departure, Facts, Identity, Member};
+use orama_actors::stand_in;
 use orama_policy::{Common, JoinAs};
 
 use super::cluster::{Cluster, SECRET, TEMPORARY};
@@ -123,7 +124,7 @@ fn agent(cluster: &Rc<Cluster>, node: u8, agree_limit: Duration) -> Facts {
         restarted.stop(node);
         restarted.start(node, Seat::of("rqlite", &restarted.volume(node)).joins(|| None).unwrap(), &[]);
     };
-    actix_rt::spawn(departures::follow(common, Some(agree_limit), restart));
+    actix_rt::spawn(stand_in::reconcile_groups(common, agree_limit, restart));
     facts
 }
 
@@ -232,11 +233,11 @@ async fn one_database_begins_and_who_is_gone_for_good_stops_nobody() {
     write(&cluster, 3, "INSERT INTO met VALUES (4)").await;
     rows(&cluster, 3, 4).await;
     assert!(
-        three.node().alarms.iter().any(|alarm| alarm.contains("lost quorum and was recovered with")),
+        three.node.get().alarms.iter().any(|alarm| alarm.contains("lost quorum and was recovered with")),
         "{:?}",
-        three.node().alarms
+        three.node.get().alarms
     );
-    assert!(two.node().alarms.is_empty());
+    assert!(two.node.get().alarms.is_empty());
 
     // A new node joins the recovered group, using the certificate of the epoch that its agent learns.
     cluster.set_members(&[3, 4]);

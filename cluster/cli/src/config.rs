@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use orama_config::settings::{Change, Document, Scope, Settings, SettingsError};
+use orama_protocol::agent::Status;
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::statement::{Body as _, ClusterStatements, Delivery, OwnerStatement};
-use orama_protocol::trials::StatusWithTrials;
 use orama_release::Hash;
 use serde_json::json;
 
@@ -345,8 +345,8 @@ pub fn may_roll_back(state: &ClusterStatements) -> bool {
 pub fn older_node(gateway: &Gateway, state: &ClusterStatements) -> Option<String> {
     let is_older = |node_id: &&String| {
         let status = gateway.get(&format!("/v1/node/status?node_id={node_id}")).ok();
-        let status = status.and_then(|body| serde_json::from_slice::<StatusWithTrials>(&body).ok());
-        status.is_some_and(|it| it.own_data.is_none() && !it.status.is_locked())
+        let status = status.and_then(|body| serde_json::from_slice::<Status>(&body).ok());
+        status.is_some_and(|it| it.own_data.is_none() && !it.is_locked())
     };
     state.nodes.keys().find(is_older).map(|node_id| text::printable(node_id, 64))
 }

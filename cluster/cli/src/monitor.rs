@@ -1,7 +1,7 @@
 //! `orama monitor`: the fleet as the gateway sees it.
 
 use clap::Subcommand;
-use orama_protocol::age::{ReleaseAge, ReportWithAges};
+use orama_protocol::age::ReleaseAge;
 use orama_protocol::gateway::{CustodyReport, FleetReport, NodeReport};
 use orama_protocol::states::Keeper;
 
@@ -23,7 +23,7 @@ pub fn report(gateway: &Gateway, output: &Output) -> Result<(), Failure> {
     let (body, report) =
         fleet::fetch(gateway).map_err(|error| error.into_failure("cannot get the fleet report"))?;
     let title = fleet::title(&report, gateway.cluster());
-    output.pass_as::<ReportWithAges>(&body, || render(&report, &fleet::ages(&body), &title));
+    output.pass_as::<FleetReport>(&body, || render(&report, &fleet::ages(&body), &title));
     match needs(&report).into_iter().next() {
         Some(need) => Err(Failure::new(Exit::Failed, need.what).next(need.next)),
         None => Ok(()),

@@ -29,11 +29,7 @@ pub fn printable_lines(text: &str) -> String {
 
 /// `512 B`, `3.4 MiB`.
 pub fn size(bytes: u64) -> String {
-    match bytes {
-        0..1024 => format!("{bytes} B"),
-        1024..1_048_576 => format!("{:.1} KiB", bytes as f64 / 1024.0),
-        _ => format!("{:.1} MiB", bytes as f64 / 1_048_576.0),
-    }
+    bytesize::ByteSize(bytes).to_string()
 }
 
 /// Words on lines of at most 100 characters; the first is indented by `indent`, the others by two more.

@@ -124,7 +124,7 @@ impl crate::Policy {
 
     /// Whether an added service keeps data that no backup holds, and its profile does not call it disposable.
     pub fn lacks_backup(&self) -> bool {
-        let is_excused = self.1.is_disposable || !self.is_added();
+        let is_excused = self.0.is_disposable || !self.is_added();
         self.backup.is_none() && !self.filesystem.writable.is_empty() && !is_excused
     }
 }

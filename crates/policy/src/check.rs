@@ -30,15 +30,9 @@ const SECRET_VARIABLES_MAX: usize = 1024;
 pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<PolicyError>> {
     let mut raw: raw::File = deserialize(file, text)?;
     let mut report = Report::new(file, text);
-    let (root, steps) = (OwnRoot::check(&mut report, &raw), StepOptions::check(&mut report, &raw));
-    let (job, state) = (Job::check(&mut report, &raw), State::check(&mut report, &raw));
-    let (backup_programs, tasks) =
-        (BackupPrograms::check(&mut report, &raw), crate::Task::check(&mut report, &raw));
-    let (network, name, tls) = (Network::check(&mut report, &raw), raw.name.span(), raw.tls.take());
-    let https = raw.https.take();
-    let is_disposable = raw.filesystem.disposable.unwrap_or(false) || state == Some(State::Stateless);
-    let spec = spec(&mut report, raw, sets);
-    if network.is_some() && spec.namespaces.net {
+    let (name, tls, https) = (raw.name.span(), raw.tls.take(), raw.https.take());
+    let mut spec = spec(&mut report, raw, sets);
+    if spec.network.is_some() && spec.namespaces.net {
         report.add(name.clone(), "[network] and `net` in [namespaces] exclude each other");
     }
     if tls.is_some() && https.is_some() {
@@ -47,24 +41,20 @@ pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<
             "[tls] and [https] exclude each other: either the service ends TLS or the gateways do",
         );
     }
-    let tls = tls.map(|tls| Tls::check(&mut report, &tls, &spec, network.is_some()));
-    let https = https.map(|https| Https::check(&mut report, &https, &spec, network.as_ref()));
-    let additions = crate::Additions {
-        tls,
-        https,
-        network,
-        is_disposable,
-        root,
-        steps,
-        job,
-        state,
-        backup_programs,
-        tasks,
-    };
-    report.finish().map(|()| Policy(spec, additions))
+    // Both are checked against the rest of the profile.
+    spec.tls = tls.map(|tls| Tls::check(&mut report, &tls, &spec, spec.network.is_some()));
+    spec.https = https.map(|https| Https::check(&mut report, &https, &spec, spec.network.as_ref()));
+    report.finish().map(|()| Policy(spec))
 }
 
 fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
+    let root = OwnRoot::check(report, &raw);
+    let steps = StepOptions::check(report, &raw);
+    let job = Job::check(report, &raw);
+    let state = State::check(report, &raw);
+    let backup_programs = BackupPrograms::check(report, &raw);
+    let tasks = crate::Task::check(report, &raw);
+    let network = Network::check(report, &raw);
     if *raw.version.get_ref() != i64::from(SCHEMA_VERSION) {
         report.add(raw.version.span(), format!("`version` must be {SCHEMA_VERSION}"));
     }
@@ -116,6 +106,16 @@ fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
         seccomp: seccomp::seccomp(report, &raw.seccomp, sets),
         filesystem,
         name,
+        tls: None,
+        https: None,
+        network,
+        is_disposable: raw.filesystem.disposable.unwrap_or(false) || state == Some(State::Stateless),
+        root,
+        steps,
+        job,
+        state,
+        backup_programs,
+        tasks,
     }
 }
 

@@ -78,9 +78,21 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
         cgroup,
         scaling,
         landlock,
-        // With [tls], as openings.
+        // These three are compared as openings.
         firewall: _,
+        tls: _,
+        https: _,
         seccomp,
+        // It only silences a warning.
+        is_disposable: _,
+        // `surroundings` compares these.
+        network: _,
+        root: _,
+        steps: _,
+        job: _,
+        state: _,
+        backup_programs: _,
+        tasks: _,
     } = &**new;
     let was: &Spec = old;
 
@@ -122,7 +134,7 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
     changes.differs("stop", was.stop != *stop);
     changes.differs("reload", was.reload != *reload);
 
-    additions(&mut changes, old, new);
+    surroundings(&mut changes, old, new);
     runs(&mut changes, old.tasks(), new.tasks());
     files(&mut changes, &was.filesystem, filesystem);
     openings(&mut changes, &old.openings(), &new.openings());
@@ -189,20 +201,9 @@ impl Changes {
     }
 }
 
-fn additions(changes: &mut Changes, old: &Policy, new: &Policy) {
-    // [tls] and [https] are compared with the openings, and `disposable` only silences a warning.
-    let crate::Additions {
-        tls: _,
-        https: _,
-        network,
-        is_disposable: _,
-        root,
-        steps,
-        job,
-        state,
-        backup_programs,
-        tasks,
-    } = &new.1;
+/// Compares what surrounds the main process: its network and root, its other programs, and its state.
+fn surroundings(changes: &mut Changes, old: &Policy, new: &Policy) {
+    let Spec { network, root, steps, job, state, backup_programs, tasks, .. } = &**new;
     changes.subject = "network";
     if old.network().is_some() != network.is_some() {
         let direction = if network.is_some() { Direction::Lost } else { Direction::Gained };

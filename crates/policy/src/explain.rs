@@ -254,13 +254,9 @@ fn time(span: Duration) -> String {
     }
 }
 
+/// `64 MiB`, `1.5 GiB`: limits are mostly round.
 pub(crate) fn size(bytes: u64) -> String {
-    const UNITS: [(&str, u64); 4] = [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
-    match UNITS.iter().find(|(_, unit)| bytes >= *unit) {
-        Some((name, unit)) if bytes.is_multiple_of(*unit) => format!("{} {name}", bytes / unit),
-        Some((name, unit)) => format!("{:.1} {name}", bytes as f64 / *unit as f64),
-        None => format!("{bytes} bytes"),
-    }
+    bytesize::ByteSize(bytes).to_string().replace(".0 ", " ")
 }
 
 /// What a refused call meets.

@@ -69,6 +69,6 @@ impl fmt::Display for Job {
 
 impl Policy {
     pub fn job(&self) -> Option<Job> {
-        self.1.job
+        self.0.job
     }
 }

@@ -96,22 +96,7 @@ pub const ORPHANED_SOCKETS: u64 = 2048;
 /// A validated policy. It can only be made by [`Policy::parse`], so holding one is the proof of validity;
 /// its fields are read through [`Spec`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Policy(Spec, Additions);
-
-/// What profiles have gained since [`Spec`] was released.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Additions {
-    tls: Option<Tls>,
-    https: Option<Https>,
-    network: Option<Network>,
-    is_disposable: bool,
-    root: Option<OwnRoot>,
-    steps: Vec<StepOptions>,
-    job: Option<Job>,
-    state: Option<State>,
-    backup_programs: Option<BackupPrograms>,
-    tasks: Vec<Task>,
-}
+pub struct Policy(Spec);
 
 impl Policy {
     /// Parses and validates one file; the first error in the order of the text. `file` is only used in messages.
@@ -128,12 +113,12 @@ impl Policy {
     pub fn with_mode(&self, mode: Mode) -> Policy {
         let mut spec = self.0.clone();
         spec.seccomp.mode = mode;
-        Policy(spec, self.1.clone())
+        Policy(spec)
     }
 
     /// The same rules under another host name.
     pub fn with_hostname(&self, hostname: String) -> Policy {
-        Policy(Spec { hostname, ..self.0.clone() }, self.1.clone())
+        Policy(Spec { hostname, ..self.0.clone() })
     }
 }
 

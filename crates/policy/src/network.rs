@@ -88,7 +88,7 @@ pub(crate) fn node_port(uid: u32, port: u16) -> u16 {
 impl Policy {
     /// It is `None` if the service shares the node's network, or has only loopback.
     pub fn network(&self) -> Option<&Network> {
-        self.1.network.as_ref()
+        self.0.network.as_ref()
     }
 
     /// Returns the port on a node's mesh address that leads to this port of the service.

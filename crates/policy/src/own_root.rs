@@ -237,7 +237,7 @@ fn check_files_of_steps(report: &mut Report<'_>, file: &raw::File) {
 
 impl Policy {
     pub fn own_root(&self) -> Option<&OwnRoot> {
-        self.1.root.as_ref()
+        self.0.root.as_ref()
     }
 
     /// Whether its root is an image that `orama deploy` sends.
@@ -247,18 +247,18 @@ impl Policy {
 
     /// Returns one entry for each step of `prepare`.
     pub fn step_options(&self) -> &[StepOptions] {
-        &self.1.steps
+        &self.0.steps
     }
 
     /// The programs that the agent starts: the binary, and those of the steps, of `[backup]` and of the tasks. A deployed
     /// service looks for a task's program only when it runs.
     pub fn started_programs(&self) -> impl Iterator<Item = &PathBuf> {
-        let of_backup = self.1.backup_programs.iter().flat_map(|it| [&it.export.program, &it.import.program]);
+        let of_backup = self.0.backup_programs.iter().flat_map(|it| [&it.export.program, &it.import.program]);
         let of_tasks = self.tasks().iter().filter(|_| !self.is_deployed()).map(|task| &task.command.program);
         let binary = Some(&self.binary).filter(|path| !path.as_os_str().is_empty());
         binary
             .into_iter()
-            .chain(self.1.steps.iter().map(|step| &step.program))
+            .chain(self.0.steps.iter().map(|step| &step.program))
             .chain(of_backup)
             .chain(of_tasks)
     }

@@ -109,11 +109,11 @@ impl Https {
 
 impl Policy {
     pub fn tls(&self) -> Option<&Tls> {
-        self.1.tls.as_ref()
+        self.0.tls.as_ref()
     }
 
     pub fn https(&self) -> Option<&Https> {
-        self.1.https.as_ref()
+        self.0.https.as_ref()
     }
 
     /// Returns the names of `[tls]` or `[https]`.

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 
 use self::Class::{Fixed, Owner, Ranked, Signers};
 use crate::{
-    Additions, Backup, BackupPrograms, CgroupLimits, Change, Cluster, Command, Condition, Denial, Direction,
-    Filesystem, Firewall, Https, Job, Landlock, Liveness, Membership, Namespaces, Network, OwnRoot, Policy,
-    Prepare, PrivateFile, Probe, RaftPeers, Readiness, Restart, Rule, Scaling, Seccomp, Spec, StepOptions,
-    Stop, Task, Tls, diff,
+    Backup, BackupPrograms, CgroupLimits, Change, Cluster, Command, Condition, Denial, Direction, Filesystem,
+    Firewall, Https, Job, Landlock, Liveness, Membership, Namespaces, Network, OwnRoot, Policy, Prepare,
+    PrivateFile, Probe, RaftPeers, Readiness, Restart, Rule, Scaling, Seccomp, Spec, StepOptions, Stop, Task,
+    Tls, diff,
 };
 
 /// What it takes to replace the profile that the release signers signed with another.
@@ -26,7 +26,7 @@ pub struct Revision {
 impl Revision {
     pub fn between(old: &Policy, new: &Policy) -> Self {
         let changes = diff(old, new);
-        let (fixed_key, needs_signers) = match strictest([spec(old, new), additions(&old.1, &new.1)]) {
+        let (fixed_key, needs_signers) = match spec(old, new) {
             Fixed(key) => (Some(key), true),
             Signers => (None, true),
             Ranked | Owner => (None, changes.iter().any(|change| change.direction == Direction::Gained)),
@@ -89,6 +89,9 @@ fn optional<T>(presence: Class, old: &Option<T>, new: &Option<T>, table: impl Fn
 }
 
 fn spec(old: &Policy, new: &Policy) -> Class {
+    // Only a network of its own keeps the node's port for visitors the same.
+    let site = if old.network.is_some() { Ranked } else { Fixed("[https]") };
+    let https = |old: &Https, new: &Https| keys!(old, new, Https { names: site, port: site });
     keys!(
         &old.0,
         &new.0,
@@ -123,18 +126,6 @@ fn spec(old: &Policy, new: &Policy) -> Class {
             restart: restart(&old.restart, &new.restart),
             stop: stop(&old.stop, &new.stop),
             reload: Owner,
-        }
-    )
-}
-
-fn additions(old: &Additions, new: &Additions) -> Class {
-    // Only a network of its own keeps the node's port for visitors the same.
-    let site = if old.network.is_some() { Ranked } else { Fixed("[https]") };
-    let https = |old: &Https, new: &Https| keys!(old, new, Https { names: site, port: site });
-    keys!(
-        old,
-        new,
-        Additions {
             state: Fixed("`state`"),
             backup_programs: optional(BACKUP, &old.backup_programs, &new.backup_programs, backup_programs),
             root: optional(ROOT_FILES, &old.root, &new.root, root),

@@ -64,7 +64,7 @@ impl Policy {
         spec.cgroup.memory_bytes = allowance.memory_bytes;
         spec.filesystem.disk_bytes = allowance.disk_bytes;
         spec.scaling.copies = allowance.copies;
-        Policy(spec, self.1.clone())
+        Policy(spec)
     }
 
     /// The same profile without cgroup limits and disk quota.
@@ -73,7 +73,7 @@ impl Policy {
         spec.cgroup = crate::CgroupLimits::default();
         spec.filesystem.disk_bytes = None;
         spec.scaling = Scaling::default();
-        Policy(spec, self.1.clone())
+        Policy(spec)
     }
 }
 

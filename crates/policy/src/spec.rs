@@ -10,6 +10,7 @@ use crate::names::{Capability, Device, Signal};
 use crate::rules::Seccomp;
 use crate::scaling::Scaling;
 use crate::template::{JoinAs, Template, Variable, Variables};
+use crate::{BackupPrograms, Https, Job, Network, OwnRoot, State, StepOptions, Task, Tls};
 
 /// The fields of a [`crate::Policy`]. docs/reference/profiles.md describes each of them for authors.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +53,17 @@ pub struct Spec {
     pub landlock: Landlock,
     pub firewall: Firewall,
     pub seccomp: Seccomp,
+    // These are read through methods of `Policy`, each in the module of its type.
+    pub(crate) tls: Option<Tls>,
+    pub(crate) https: Option<Https>,
+    pub(crate) network: Option<Network>,
+    pub(crate) is_disposable: bool,
+    pub(crate) root: Option<OwnRoot>,
+    pub(crate) steps: Vec<StepOptions>,
+    pub(crate) job: Option<Job>,
+    pub(crate) state: Option<State>,
+    pub(crate) backup_programs: Option<BackupPrograms>,
+    pub(crate) tasks: Vec<Task>,
 }
 
 impl Spec {

@@ -54,12 +54,12 @@ impl State {
 impl Policy {
     /// What the profile says. Only with a declared [`State::OneCopy`] do the other nodes not run the service.
     pub fn declared_state(&self) -> Option<State> {
-        self.1.state
+        self.0.state
     }
 
     /// What the profile says, or else what follows from its `[cluster]` and `[backup]`.
     pub fn state(&self) -> State {
-        self.1.state.unwrap_or(match &self.backup {
+        self.0.state.unwrap_or(match &self.backup {
             _ if self.is_replicated() => State::Replicated,
             Some(backup) if backup.format == BackupFormat::Files => State::OneCopy,
             Some(_) => State::Replicated,
@@ -74,7 +74,7 @@ impl Policy {
 
     /// Whether each instance has a replica of data that matters.
     pub fn has_replicated_data(&self) -> bool {
-        self.state() == State::Replicated && !self.filesystem.writable.is_empty() && !self.1.is_disposable
+        self.state() == State::Replicated && !self.filesystem.writable.is_empty() && !self.0.is_disposable
     }
 }
 

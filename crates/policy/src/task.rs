@@ -195,7 +195,7 @@ impl fmt::Display for Task {
 impl Policy {
     /// They are sorted by name.
     pub fn tasks(&self) -> &[Task] {
-        &self.1.tasks
+        &self.0.tasks
     }
 
     pub fn task_before_version(&self) -> Option<&Task> {

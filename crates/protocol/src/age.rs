@@ -7,9 +7,6 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::gateway::FleetReport;
-use crate::service_data::DataNode;
-
 /// From this age, a release has missed several security updates of the kernel.
 const OLD_DAYS: u64 = 90;
 const DAY_SECONDS: u64 = 86_400;
@@ -34,6 +31,16 @@ impl ReleaseAge {
         Self { version: version.into(), source_date, days, old: days >= OLD_DAYS }
     }
 
+    /// One age for each version. `dates` has each node's version and source date. If images share a version, the
+    /// oldest counts.
+    pub fn of_fleet<'a>(dates: impl IntoIterator<Item = (&'a str, u64)>, now: u64) -> Vec<Self> {
+        let mut oldest: BTreeMap<&str, u64> = BTreeMap::new();
+        for (version, date) in dates {
+            oldest.entry(version).and_modify(|known| *known = date.min(*known)).or_insert(date);
+        }
+        oldest.into_iter().map(|(version, date)| Self::new(version, date, now)).collect()
+    }
+
     /// Its age, and a warning with the next step if it is old. Contains text from a node, which the caller must escape.
     pub fn line(&self) -> String {
         if self.old { format!("warning: {self}; {UPDATE}") } else { self.to_string() }
@@ -45,35 +52,6 @@ impl fmt::Display for ReleaseAge {
         let unit = if self.days == 1 { "day" } else { "days" };
         let risk = if self.old { " and may lack security fixes" } else { "" };
         write!(f, "release {} is {} {unit} old{risk}", self.version, self.days)
-    }
-}
-
-/// `GET /v1/fleet/report`: what `orama monitor report` prints.
-#[derive(Clone, Debug, Serialize, JsonSchema)]
-#[schemars(rename = "FleetReport")]
-pub struct ReportWithAges {
-    #[serde(flatten)]
-    pub report: FleetReport,
-    /// One for each version that a reachable node runs. Older nodes and gateways report none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub release_ages: Vec<ReleaseAge>,
-    /// The node that serves each service with data of its own. Older nodes and gateways report none.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub data_nodes: Vec<DataNode>,
-    /// Whether each service is healthy, by node id and name. Only the fleet page reads it, so it is not sent.
-    #[serde(skip)]
-    pub service_health: BTreeMap<String, BTreeMap<String, bool>>,
-}
-
-impl ReportWithAges {
-    /// `dates` has each node's version and source date. If images share a version, the oldest counts.
-    pub fn new<'a>(report: FleetReport, dates: impl IntoIterator<Item = (&'a str, u64)>, now: u64) -> Self {
-        let mut oldest: BTreeMap<&str, u64> = BTreeMap::new();
-        for (version, date) in dates {
-            oldest.entry(version).and_modify(|known| *known = date.min(*known)).or_insert(date);
-        }
-        let ages = oldest.into_iter().map(|(version, date)| ReleaseAge::new(version, date, now));
-        Self { report, release_ages: ages.collect(), data_nodes: Vec::new(), service_health: BTreeMap::new() }
     }
 }
 

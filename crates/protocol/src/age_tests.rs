@@ -2,10 +2,9 @@ use super::*;
 
 #[test]
 fn each_version_has_the_age_of_its_oldest_image_and_is_old_from_ninety_days() {
-    let report = serde_json::from_str(r#"{"at":"","nodes":[]}"#).unwrap();
     let days = [("1", 11), ("1", 10), ("1", 12), ("2", 11), ("3", 99), ("4", 500)];
     let dates = days.map(|(version, day)| (version, day * DAY_SECONDS));
-    let ages = ReportWithAges::new(report, dates, 100 * DAY_SECONDS).release_ages;
+    let ages = ReleaseAge::of_fleet(dates, 100 * DAY_SECONDS);
     assert_eq!(
         Vec::from_iter(ages.iter().map(ReleaseAge::line)),
         [

@@ -7,7 +7,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::alarms::NamedAlarm;
 use crate::peers::CustodyStatus;
+use crate::service_data::OwnData;
 use crate::states::NodePhase;
+use crate::trials::Trial;
 use crate::update::UpdateStatus;
 use crate::words::words;
 use crate::{Redacted, empty_is_absent};
@@ -106,6 +108,24 @@ pub struct Status {
     pub update: String,
     #[serde(default)]
     pub os_update: Option<UpdateStatus>,
+    /// The trials that run or are about to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub trials: Vec<Trial>,
+    /// Unix seconds: the date of the sources that the image was built from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source_date: Option<u64>,
+    /// The node's `[update] minimum_age_hours`, while the newest release is younger than that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub minimum_age_hours: Option<u16>,
+    /// The services that do not replicate their data, by name. A locked node omits it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub own_data: Option<BTreeMap<String, OwnData>>,
+    /// Its services that have a replica of their data here.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replicas: Vec<String>,
+    /// Its added, deployed and public services that other nodes can serve instead, each with the ids of those nodes.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub sites: BTreeMap<String, Vec<String>>,
 }
 
 impl Status {

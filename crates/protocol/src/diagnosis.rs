@@ -1,6 +1,7 @@
 //! Diagnosis without a shell: `GET /v1/agent/diagnosis?topic=TOPIC` and, through the gateway, `GET /v1/node/diagnosis`.
 //! No type here has room for service data: no command line, environment or file name.
 
+use bytesize::ByteSize;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -169,7 +170,7 @@ impl Process {
             self.uid.to_string(),
             self.state.clone(),
             self.threads.to_string(),
-            size(self.rss_bytes),
+            ByteSize(self.rss_bytes).to_string(),
             format!("{:.1} s", self.cpu_millis as f64 / 1e3),
             self.service.clone(),
             self.name.clone(),
@@ -180,8 +181,8 @@ impl Process {
 impl DiskUse {
     fn row(&self) -> [String; 4] {
         let of = self.total_inodes.map(|total| format!(" of {total}")).unwrap_or_default();
-        let total = self.total_bytes.map(size).unwrap_or_default();
-        [self.name.clone(), size(self.used_bytes), total, format!("{}{of}", self.used_inodes)]
+        let total = self.total_bytes.map(|bytes| ByteSize(bytes).to_string()).unwrap_or_default();
+        [self.name.clone(), ByteSize(self.used_bytes).to_string(), total, format!("{}{of}", self.used_inodes)]
     }
 }
 
@@ -190,13 +191,4 @@ impl Socket {
         [&self.protocol, &self.state, &self.local, &self.remote, &self.count.to_string(), &self.service]
             .map(String::clone)
     }
-}
-
-fn size(bytes: u64) -> String {
-    let (unit, shift) = match bytes {
-        0..0x10_0000 => ("KiB", 10),
-        0x10_0000..0x4000_0000 => ("MiB", 20),
-        _ => ("GiB", 30),
-    };
-    format!("{:.1} {unit}", bytes as f64 / f64::from(1 << shift))
 }

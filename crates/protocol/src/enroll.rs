@@ -95,7 +95,12 @@ pub enum NodeMessage {
     /// The configuration was taken and is well formed; the agent token goes to the gateway once, here.
     Accepted { agent_token: Redacted },
     /// The configuration was refused; the node stays in enrollment mode.
-    Refused { reason: String },
+    Refused {
+        reason: String,
+        /// The name of an [`ErrorCode`].
+        #[serde(default)]
+        error_code: String,
+    },
     /// A provisioning step was begun, for the operator's eyes.
     Progress { step: String },
     /// Only when the configuration came with a wish for it, and before the enrollment is committed: the recovery key,
@@ -107,35 +112,17 @@ pub enum NodeMessage {
     Failed { reason: String },
 }
 
-/// One text frame from a node. It is the extensible successor of [`NodeMessage`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct NodeFrame {
-    #[serde(flatten)]
-    pub message: NodeMessage,
-    /// The error code of [`NodeMessage::Refused`]. Older nodes send none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    error_code: Option<String>,
-}
-
-impl NodeFrame {
+impl NodeMessage {
     pub fn refused(code: ErrorCode, reason: String) -> Self {
-        Self { message: NodeMessage::Refused { reason }, error_code: Some(code.name().into()) }
+        Self::Refused { reason, error_code: code.name().into() }
     }
 
     /// Returns the code if this is a refusal. A node can choose only among the codes that are about its enrollment.
     pub fn refusal(&self) -> Option<ErrorCode> {
         use ErrorCode::{ClockMismatch, EnrollmentRefused, SealingKeyUnsupported};
-        let NodeMessage::Refused { reason } = &self.message else { return None };
-        match ErrorCode::received(EnrollmentRefused.status(), self.error_code.as_deref(), reason) {
-            code @ (ClockMismatch | SealingKeyUnsupported) => Some(code),
-            _ => Some(EnrollmentRefused),
-        }
-    }
-}
-
-impl From<NodeMessage> for NodeFrame {
-    fn from(message: NodeMessage) -> Self {
-        Self { message, error_code: None }
+        let Self::Refused { error_code, .. } = self else { return None };
+        let named = [ClockMismatch, SealingKeyUnsupported].into_iter().find(|code| code.name() == error_code);
+        Some(named.unwrap_or(EnrollmentRefused))
     }
 }
 

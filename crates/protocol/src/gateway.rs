@@ -391,7 +391,7 @@ pub struct NodeUpdateRequest {
 }
 
 /// `GET /v1/fleet/report`: what `orama monitor report` prints.
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct FleetReport {
     /// RFC 3339, UTC.
     pub at: String,
@@ -423,6 +423,15 @@ pub struct FleetReport {
     /// What the loss of each site would cost. Absent from older gateways.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sites: Vec<crate::sites::SiteReport>,
+    /// One for each version that a reachable node runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub release_ages: Vec<crate::age::ReleaseAge>,
+    /// The node that serves each service with data of its own.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub data_nodes: Vec<crate::service_data::DataNode>,
+    /// Whether each service is healthy, by node id and name. Only the fleet page reads it, so it is not sent.
+    #[serde(skip)]
+    pub service_health: BTreeMap<String, BTreeMap<String, bool>>,
 }
 
 /// A problem that needs an operator.

@@ -10,7 +10,7 @@ use crate::errors::ErrorCode;
 use crate::rotation::{Grant, GrantRequest};
 use crate::statement::{Body, OwnerStatement};
 
-/// `GET` returns [`RotationReply`]; with `?challenge=` it has the nodes' keys. `POST` takes a [`RotationRequest`].
+/// `GET` returns [`RotationState`]; with `?challenge=` it has the nodes' keys. `POST` takes a [`RotationRequest`].
 pub const ROTATION_PATH: &str = "/v1/cluster/rotation";
 /// Most certificates that a rotation names as replaced. A CLI that missed more needs a new environment.
 pub const REPLACED_MAX: usize = 16;
@@ -42,6 +42,9 @@ pub struct RotationState {
     pub next_certificate: Option<String>,
     /// What that rotation waits for, or why none can begin.
     pub obstacle: Option<String>,
+    /// The error code with which `obstacle` refuses a rotation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub obstacle_code: Option<String>,
     /// Revoked and demoted nodes that know the current secret.
     pub exposed: Vec<String>,
     /// Every node that stays.
@@ -54,26 +57,15 @@ pub struct RotationState {
     pub external: Vec<String>,
 }
 
-/// The extensible successor of [`RotationState`].
-#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "RotationState")]
-pub struct RotationReply {
-    #[serde(flatten)]
-    pub state: RotationState,
-    /// The error code with which `obstacle` refuses a rotation. Older gateways send none.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    obstacle_code: Option<String>,
-}
-
-impl RotationReply {
-    /// `code` is that of the state's obstacle, if it has one.
-    pub fn new(state: RotationState, code: ErrorCode) -> Self {
-        Self { obstacle_code: state.obstacle.as_ref().map(|_| code.name().into()), state }
+impl RotationState {
+    pub fn obstacle(&self) -> Option<(ErrorCode, &str)> {
+        let why = self.obstacle.as_deref()?;
+        Some((ErrorCode::received(ErrorCode::Conflict.status(), self.obstacle_code.as_deref(), why), why))
     }
 
-    pub fn obstacle(&self) -> Option<(ErrorCode, &str)> {
-        let why = self.state.obstacle.as_deref()?;
-        Some((ErrorCode::received(ErrorCode::Conflict.status(), self.obstacle_code.as_deref(), why), why))
+    /// Gives the obstacle, if there is one, this code.
+    pub fn with_obstacle_code(self, code: ErrorCode) -> Self {
+        Self { obstacle_code: self.obstacle.as_ref().map(|_| code.name().into()), ..self }
     }
 }
 

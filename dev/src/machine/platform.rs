@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal};
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::service::SandboxLauncher;
 use orama_actors::shared::facts::Facts;
 use orama_actors::shared::ports::{Console, Launcher};
@@ -80,7 +80,7 @@ fn settings() -> Result<Settings, Failure> {
 }
 
 impl Platform for Processes {
-    fn attend(&self, _: &Registry) {
+    fn attend(&self, _: &ActorRegistry) {
         actix_rt::spawn(orphans::keep_collecting());
     }
 

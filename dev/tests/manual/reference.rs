@@ -84,7 +84,6 @@ fn the_security_reference_lists_the_routes_between_nodes() {
             Caller::Session => "session",
             Caller::GuardianOperator => "operator token",
             Caller::Password => "password",
-            other => panic!("{other:?} has no name in the manual"),
         };
         format!("| {port} | {names} | {caller} | {proof} | {effect} |\n")
             .replace("|  ", "| ")

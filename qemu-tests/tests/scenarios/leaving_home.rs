@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use orama_protocol::agent::Status;
 use orama_protocol::gateway::DismissalText;
 use orama_protocol::service_data::KEEP_DATA;
-use orama_protocol::trials::StatusWithTrials;
 use orama_wallet::SecretKey;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
@@ -53,10 +53,10 @@ fn a_node_that_gains_data_during_its_leave_stays_until_the_data_has_moved() {
     run(&owned, &["service", "accept", "nginx", "--node", LEAVING]);
     let step = format!("service move nginx --to {FIRST}");
     let status = owned.wait("the alarm that names the move", || {
-        let status: StatusWithTrials =
+        let status: Status =
             owned.run(&["node", "status", FIRST], &[0, 1]).map_err(|error| error.to_string())?;
         let is_it = |text: &str| text.contains(&format!("{LEAVING}, is leaving")) && text.contains(&step);
-        let alarms = &status.status.named_alarms;
+        let alarms = &status.named_alarms;
         if alarms.iter().any(|alarm| is_it(&alarm.text)) { Ok(status) } else { Err(format!("{alarms:?}")) }
     });
     let is_replica = |service: &str| status.replicas.iter().any(|it| it == service);

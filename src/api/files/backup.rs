@@ -151,7 +151,7 @@ mod tests {
         let facts = Facts::default();
         let alarms_after = |room: Result<()>| {
             report_room(&facts, "db", room);
-            Vec::from_iter(facts.alarms().into_iter().map(|alarm| alarm.name))
+            Vec::from_iter(facts.alarms.active().into_iter().map(|alarm| alarm.name))
         };
         assert_eq!(alarms_after(Err(ErrorKind::StorageFull.into())), ["restore-room-db"]);
         assert_eq!(alarms_after(Err(Error::other("the node is stopping"))), ["restore-room-db"]);

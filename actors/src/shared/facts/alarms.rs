@@ -111,11 +111,11 @@ mod tests {
         facts.set_alarm("clock", "9 s off");
         facts.set_alarm_for("recovered", "recent", Duration::from_secs(3600));
         facts.set_alarm_for("restarts", "over", Duration::ZERO);
-        assert_eq!(facts.alarms()[0], NamedAlarm::new("clock", "9 s off"));
-        assert_eq!(facts.node().alarms, ["9 s off", "header modified", "recent"]);
+        assert_eq!(facts.alarms.active()[0], NamedAlarm::new("clock", "9 s off"));
+        assert_eq!(facts.node.get().alarms, ["9 s off", "header modified", "recent"]);
         facts.clear_alarm("clock");
         facts.clear_alarm("never raised");
-        assert_eq!(facts.node().alarms, ["header modified", "recent"]);
+        assert_eq!(facts.node.get().alarms, ["header modified", "recent"]);
     }
 
     #[test]
@@ -124,15 +124,15 @@ mod tests {
         facts.set_alarm("quota-shop", "75 %");
         facts.alarms.raise_or_clear(quota(), Some("80 %".into()));
         facts.alarms.raise_for(AlarmName::CLOCK, "over", Duration::ZERO);
-        assert_eq!(facts.alarms(), [NamedAlarm::new("quota-shop", "80 %")]);
+        assert_eq!(facts.alarms.active(), [NamedAlarm::new("quota-shop", "80 %")]);
         facts.alarms.raise_or_clear(quota(), None);
-        assert!(facts.alarms().is_empty());
+        assert!(facts.alarms.active().is_empty());
     }
 
     #[test]
     fn the_first_alarms_are_kept() {
         let facts = Facts::default();
         (0..=ALARMS_MAX).for_each(|number| facts.raise_alarm(&number.to_string()));
-        assert_eq!((facts.alarms().len(), facts.alarms()[0].text.as_str()), (ALARMS_MAX, "0"));
+        assert_eq!((facts.alarms.active().len(), facts.alarms.active()[0].text.as_str()), (ALARMS_MAX, "0"));
     }
 }

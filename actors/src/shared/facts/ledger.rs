@@ -9,13 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use futures_util::future::BoxFuture;
 use orama_config::statement;
 use orama_protocol::statement::{Body, OwnerStatement};
 use orama_volume::vault::VaultError;
 use tokio::sync::watch;
 
-use self::messages::{AcceptError, StatementsLink};
+use self::messages::StatementsLink;
 use self::store::Stored;
 use super::publisher::{self, Publisher};
 use crate::describe;
@@ -56,15 +55,10 @@ impl Ledger {
 #[derive(Clone, Default)]
 pub struct Statements(pub(crate) Arc<Shared>);
 
-pub(crate) type KeepSuccessions = dyn Fn(String) -> BoxFuture<'static, Result<(), AcceptError>> + Send + Sync;
-
 #[derive(Default)]
 pub(crate) struct Shared {
     pub volume_root: OnceLock<PathBuf>,
     pub link: OnceLock<Box<dyn StatementsLink>>,
-    /// Only `compat` sets this field and the next. A standalone actor is never sent `Load`.
-    pub is_standalone: OnceLock<()>,
-    pub keep_successions: OnceLock<Box<KeepSuccessions>>,
     ledger: watch::Sender<Arc<Ledger>>,
     changes: watch::Sender<u64>,
 }

@@ -19,7 +19,8 @@ impl<W: Writer> Publisher<W> {
         Self(PhantomData)
     }
 
-    /// Bypasses the claim, for the public setters of earlier releases.
+    /// Bypasses the claim, for the setters that tests call.
+    #[cfg(feature = "stand-in")]
     pub(super) const fn unchecked() -> Self {
         Self(PhantomData)
     }

@@ -76,7 +76,7 @@ mod tests {
         set("quick", true);
         set("slow", true);
         facts.set_phase(Phase::Rebooting, "");
-        let names = Vec::from_iter(facts.boot_timeline().into_iter().map(|(name, _)| name));
+        let names = Vec::from_iter(facts.node.boot_timeline().into_iter().map(|(name, _)| name));
         assert_eq!(
             names.join(", "),
             "agent started, network up, unlocking, volume open, slow started, quick started, quick ready, running, \

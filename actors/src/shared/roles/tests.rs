@@ -13,13 +13,14 @@ use orama_wallet::invite::{Invite, SignedInvite};
 use orama_wallet::statement::Admission;
 
 use super::*;
-use crate::registry::Registry;
-use crate::revisions::{self, MeshPeers, PROFILE_TRIAL, Shipped};
+use crate::registry::ActorRegistry;
 use crate::service::seat::Seat;
+use crate::settings::Shipped;
 use crate::shared::admission::Door;
 use crate::shared::admission::invited::{self, HOLDER, OWNER, key};
 use crate::shared::facts::publisher::Publisher;
 use crate::shared::facts::{Identity, Machine};
+use crate::stand_in;
 
 const SECRET: &str = "the cluster's secret";
 const OWN: u8 = 1;
@@ -63,12 +64,13 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        let (volume, Registry { facts, services, .. }) = (tempfile::tempdir().unwrap(), Registry::default());
+        let (volume, ActorRegistry { facts, services, .. }) =
+            (tempfile::tempdir().unwrap(), ActorRegistry::default());
         Vault::at(volume.path()).create().unwrap();
         Vault::at(volume.path()).write_cluster_secret(SECRET).unwrap();
         facts.set_identity(Identity { node_id: id(OWN), wg_ip: [10, 0, 0, OWN].into(), first: Some(true) });
         facts.set_wireguard_key(wireguard(OWN));
-        facts.statements().attach(volume.path(), Authority::Gateway);
+        facts.statements.attach(volume.path(), Authority::Gateway);
         let door =
             Door::new(Some(key(OWNER).public_key().address()), &wireguard(OWN).to_string(), Vec::new());
         let others = [BY_OWNER, INVITED].map(|last| (id(last), machine(last)));
@@ -78,8 +80,8 @@ impl Node {
             release: Arc::new(ReleaseProfile { service: policy.name.clone(), ..Default::default() }),
             policy: Arc::new(policy),
         });
-        let (shipped, peers) = (shipped.collect::<Vec<_>>(), MeshPeers(facts.clone()));
-        revisions::follow(&facts, &services, &shipped, volume.path(), peers, PROFILE_TRIAL);
+        let shipped = Vec::from_iter(shipped);
+        stand_in::start_settings(&facts, &services, &shipped, volume.path());
         let node = Self { facts, volume };
         node.reboot();
         node
@@ -92,7 +94,7 @@ impl Node {
     async fn appoints(&self, sequence: u64, (node, machine): (u8, u8), role: NodeRole) {
         let mut roles = Roles::default();
         roles.set(&id(node), &wireguard(machine).to_string(), role);
-        self.facts.statements().accept(draft("ours", sequence, &roles).unwrap()).await.unwrap();
+        self.facts.statements.accept(draft("ours", sequence, &roles).unwrap()).await.unwrap();
         self.reboot();
     }
 
@@ -101,7 +103,12 @@ impl Node {
     }
 
     fn services_of(&self, last: u8) -> Vec<String> {
-        self.facts.profiles_in_use().into_keys().filter(|name| self.facts.runs_on(&id(last), name)).collect()
+        self.facts
+            .profiles
+            .in_use()
+            .into_keys()
+            .filter(|name| self.facts.placement.runs_on(&id(last), name))
+            .collect()
     }
 }
 
@@ -148,7 +155,7 @@ async fn only_the_owner_gives_a_machine_the_cluster_secret() {
 async fn a_node_that_joins_after_a_rotation_sends_no_password_until_it_knows_the_roles() {
     let node = Node::new();
     node.facts
-        .secrets()
+        .secrets
         .state(Publisher::for_test())
         .status
         .send_replace(Some(NodeSecrets { epoch: 1, ..NodeSecrets::default() }));
@@ -156,7 +163,7 @@ async fn a_node_that_joins_after_a_rotation_sends_no_password_until_it_knows_the
     assert!(!is_asked());
     let nodes = [(id(BY_OWNER), wireguard(BY_OWNER).to_string())].into();
     let rotation = Rotation { epoch: 1, after: [("roles".into(), 1)].into(), nodes, ..Rotation::default() };
-    node.facts.statements().accept(draft("ours", 1, &rotation).unwrap()).await.unwrap();
+    node.facts.statements.accept(draft("ours", 1, &rotation).unwrap()).await.unwrap();
     assert!(!is_asked());
     node.appoints(1, (INVITED, INVITED), NodeRole::Worker).await;
     assert!(is_asked());
@@ -170,7 +177,7 @@ async fn a_machine_that_the_rotation_omits_gets_no_password_though_it_is_still_a
     {
         let nodes = [(id(listed), wireguard(machine).to_string())].into();
         let rotation = Rotation { epoch, nodes, ..Rotation::default() };
-        node.facts.statements().accept(draft("ours", epoch, &rotation).unwrap()).await.unwrap();
+        node.facts.statements.accept(draft("ours", epoch, &rotation).unwrap()).await.unwrap();
         assert_eq!(may_ask(&node.facts, &id(BY_OWNER), REGISTRY), is_asked, "epoch {epoch}");
     }
 }
@@ -184,7 +191,7 @@ async fn a_worker_runs_only_what_names_it_and_never_the_registry() {
                     rqlite.run = true\nregistry.run = true\ngateway.run = true\nipfs.run = false\n";
     let settings = Document::parse(settings, &Document::default()).unwrap();
     let settings = settings.with_members([("cache".to_owned(), vec![id(INVITED)])].into());
-    node.facts.statements().accept(settings.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
+    node.facts.statements.accept(settings.draft("ours", 1, &[0; 32]).unwrap()).await.unwrap();
     node.reboot();
     assert_eq!(node.services_of(INVITED), ["gateway", "olric", "rqlite", "vault-guardian"]);
     assert_eq!(node.grants(INVITED), worker(&["olric", "rqlite"]));
@@ -197,12 +204,18 @@ async fn a_demoted_voter_runs_on_until_it_has_left_and_a_promoted_node_waits_for
     let (facts, root) = (&node.facts, node.volume.path());
     let seat = Seat::of(REGISTRY, root);
     seat.set_joined().unwrap();
-    let state = || (facts.runs_here(REGISTRY), facts.forwards_only(GATEWAY), entitlement(facts, &id(OWN)));
+    let state = || {
+        (
+            facts.placement.runs_here(REGISTRY),
+            facts.placement.forwards_only(GATEWAY),
+            entitlement(facts, &id(OWN)),
+        )
+    };
 
     node.appoints(1, (OWN, 9), NodeRole::Worker).await;
     assert_eq!(state(), (true, false, Some(Entitlement::ControlPlane)), "an earlier machine was meant");
     node.appoints(2, (OWN, OWN), NodeRole::Worker).await;
-    assert_eq!((state(), facts.runs_here("olric")), ((true, false, None), false));
+    assert_eq!((state(), facts.placement.runs_here("olric")), ((true, false, None), false));
     seat.join_as_voter().unwrap();
     node.reboot();
     assert_eq!(state(), (true, false, None), "one that is still copying has a vote too");

@@ -145,7 +145,7 @@ async fn a_verdict_that_a_panic_interrupts_is_repeated() {
     let (entry, facts) = (Arc::new(Entry::default()), Facts::default());
     let trial = ReleaseTrial::new(entry.clone(), Link::default(), Link::default(), LIMIT, Duration::ZERO);
     let settings = Running::attach(&facts, &Link::default(), None, &[], "/nonexistent".as_ref());
-    let node = Running::start(&facts, settings, MeshPeers(facts.clone()), LIMIT, Some(trial));
+    let node = Running::start(&facts, settings, MeshPeers::from(&facts), LIMIT, Some(trial));
     until("the trial ends", || node.setup.release.as_ref().unwrap().judge.get().is_none()).await;
     assert_eq!(*lock(&entry.0), ["AsTry", "AsTry", "image next is on trial and unhealthy: phase starting: "]);
     assert_eq!(node.panics.read()["trials"].count, 1);
@@ -230,7 +230,7 @@ async fn assert_the_trial_waits(facts: Facts) {
     let entry = Arc::new(Entry::default());
     let trial = ReleaseTrial::new(entry.clone(), Link::default(), Link::default(), LIMIT, Duration::ZERO);
     let settings = Running::attach(&facts, &Link::default(), None, &[], "/nonexistent".as_ref());
-    let _node = Running::start(&facts, settings, MeshPeers(facts.clone()), LIMIT, Some(trial));
+    let _node = Running::start(&facts, settings, MeshPeers::from(&facts), LIMIT, Some(trial));
     until("a verdict", || !lock(&entry.0).is_empty()).await;
     assert_eq!(*lock(&entry.0), ["NotAsTry"]);
 }

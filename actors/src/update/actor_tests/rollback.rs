@@ -12,7 +12,7 @@ use crate::shared::facts::publisher::Publisher;
 async fn node(address: Ipv4Addr, folder: &Path) -> Node {
     publish(folder, "1.0.0", &[1; 8192]);
     let node = Node::start(address, vec![], &[1; 8192], Some(Server::start(folder).url));
-    node.facts.statements().attach(node.volume.path(), Authority::Gateway);
+    node.facts.statements.attach(node.volume.path(), Authority::Gateway);
     node.facts.set_volume_ready(true);
     *node.disk.previous.lock().unwrap() = Some("0.9.0".into());
     node.order(UpdateOrder::Check).await;
@@ -22,7 +22,7 @@ async fn node(address: Ipv4Addr, folder: &Path) -> Node {
 
 async fn authorize(node: &Node, sequence: u64, from: &str, named: Ipv4Addr, boot: &str) {
     let body = Rollback { from_release: from.into(), nodes: [(node_id(named), boot.into())].into() };
-    node.facts.statements().accept(draft("0123456789abcdef", sequence, &body).unwrap()).await.unwrap();
+    node.facts.statements.accept(draft("0123456789abcdef", sequence, &body).unwrap()).await.unwrap();
 }
 
 fn is_untouched(node: &Node) -> bool {

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
 use actix_web::{App, HttpResponse, HttpServer, web};
-use orama_actors::boot::machine::Phase;
 use orama_actors::custody::{PeersProblem, SetPeers, newcomers};
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::update;
 use orama_config::statement::{Authority, draft};
 use orama_mesh::PeerStatus;
@@ -108,8 +108,10 @@ fn endpoint(node: &Node, last: u8) -> String {
 
 async fn start(base: &Path, guardians: &Guardians) -> Node {
     let node = boot(base, guardians, true);
-    until("the key is reshared", || node.registry.facts.custody().is_some_and(|(it, _)| it.generation > 1))
-        .await;
+    until("the key is reshared", || {
+        node.registry.facts.keys.custody().is_some_and(|(it, _)| it.generation > 1)
+    })
+    .await;
     node
 }
 
@@ -180,7 +182,7 @@ async fn a_stored_revision_from_the_future_blocks_no_list() {
     volume.write_early_state(&state, &mac_key).unwrap();
 
     let node = start(base.path(), &guardians).await;
-    assert_eq!(node.registry.facts.custody().unwrap().1, state.peers_revision);
+    assert_eq!(node.registry.facts.keys.custody().unwrap().1, state.peers_revision);
     send(&node, list(6, &[admitted(115)], &[])).await.unwrap();
     assert!(has(&node, 115));
     assert!(matches!(send(&node, list(5, &[], &[])).await, Err(PeersProblem::Older { .. })));
@@ -196,7 +198,7 @@ async fn a_forged_list_neither_removes_nor_redirects_nor_promotes_a_node() {
     send(&node, list(2, &[redirected, promoted], &[])).await.unwrap();
     assert!(has(&node, 116));
     assert_eq!(endpoint(&node, 117), RECORDED);
-    assert!(node.registry.facts.is_worker(&node_id(ip(118))));
+    assert!(node.registry.facts.placement.is_worker(&node_id(ip(118))));
 }
 
 #[actix::test]
@@ -225,7 +227,7 @@ async fn a_worker_neither_forges_a_dismissal_nor_cuts_a_leave_short() {
     ask_peers(&node);
     until("the dismissed node is dropped", || !has(&node, 125)).await;
     assert!(has(&node, 123) && has(&node, 124));
-    assert!(node.registry.facts.node().departed.contains_key(&node_id(ip(124))), "it is still leaving");
+    assert!(node.registry.facts.node.get().departed.contains_key(&node_id(ip(124))), "it is still leaving");
 }
 
 #[actix::test]
@@ -298,16 +300,17 @@ async fn one_worker_introduces_an_invited_worker_that_the_owner_has_promoted() {
     roles.set(&node_id(ip(164)), &key(99).to_string(), NodeRole::ControlPlane);
 
     let rebooted = boot(base.path(), &guardians, true);
-    let statements = rebooted.registry.facts.statements();
+    let statements = &rebooted.registry.facts.statements;
     statements.attach(base.path().join("mounted"), Authority::Gateway);
-    until("the record is read", || rebooted.registry.facts.custody().is_some()).await;
+    until("the record is read", || rebooted.registry.facts.keys.custody().is_some()).await;
     rebooted.wait_for(Phase::Running, orama_testing::wait::LIMIT).await;
+    statements.read_volume();
     statements.accept(draft("cluster", 1, &roles).unwrap()).await.unwrap();
     ask_peers(&rebooted);
     until("it knows the promoted node", || has(&rebooted, 162)).await;
     worker.twice_more().await;
     assert_eq!([163, 164, 165].map(|last| has(&rebooted, last)), [false; 3]);
-    assert!(!rebooted.registry.facts.is_worker(&node_id(ip(162))));
+    assert!(!rebooted.registry.facts.placement.is_worker(&node_id(ip(162))));
 }
 
 /// Stands in for the guardian with this index, and reports a false endpoint for 127.0.0.11.
@@ -346,7 +349,7 @@ async fn a_dismissed_node_that_holds_a_share_is_not_asked_for_addresses() {
         guardians.stop(index).await;
     }
     node.start_custody(guardians.port);
-    until("the record is read", || node.registry.facts.custody().is_some()).await;
+    until("the record is read", || node.registry.facts.keys.custody().is_some()).await;
     send(&node, list(1, &[], &[])).await.unwrap();
     dismiss(&node, guardians::ip(4), key(15)).await;
     let dismissed = false_hint(&guardians, 4);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use orama_actors::boot::machine::Phase;
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::unlock::{Keeper, NodeSetup, Provision, ProvisionError};
 use orama_keyshare::lifecycle::Guardian;
 use orama_mesh::PrivateKey;
@@ -77,6 +77,6 @@ pub async fn enrolled(guardians: &Guardians) -> tempfile::TempDir {
     let base = tempfile::tempdir().unwrap();
     provision(base.path(), guardians, None)
         .await
-        .unwrap_or_else(|error| panic!("{}", orama_actors::describe(&error)));
+        .unwrap_or_else(|error| panic!("{}", orama_failure::chain(&error)));
     base
 }

@@ -14,15 +14,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use orama_actors::boot::machine::Phase;
 use orama_actors::boot::{BootActor, GetStatus, NodeStatus};
 use orama_actors::custody::{CustodyActor, CustodySettings, Record};
 use orama_actors::enroll::preflight::Survey;
 use orama_actors::enroll::{EnrollActor, EnrollMode, EnrollSettings, Pin};
 use orama_actors::held::HeldShares;
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::service::launch::LaunchThread;
 use orama_actors::services::{Roster, ServicesActor, supervise_services};
+use orama_actors::shared::lifecycle::machine::Phase;
 use orama_actors::shared::ports::{Child, Console, LaunchFailure, Launcher, Mesh, MeshFailure, Power};
 use orama_actors::shared::supervise::{INTENSITY, supervise};
 use orama_actors::unlock::{OwnerRejection, UnlockActor, UnlockSettings};
@@ -171,7 +171,7 @@ impl Launcher for NoServices {
 }
 
 pub struct Node {
-    pub registry: Registry,
+    pub registry: ActorRegistry,
     pub console: Arc<Screen>,
     pub power: Arc<Switch>,
     pub mesh: Arc<Loopback>,
@@ -227,7 +227,7 @@ pub fn power_on_with(volume: Arc<dyn DataVolume>, options: Options) -> Node {
 
 /// Powers a node on. `survey` supplies the conditions that enrollment checks before it formats.
 pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: Option<Survey>) -> Node {
-    let registry = Registry::default();
+    let registry = ActorRegistry::default();
     if options.network {
         registry.facts.set_network_up();
     }
@@ -348,23 +348,23 @@ impl Node {
     }
 
     pub async fn wait_for(&self, phase: Phase, limit: Duration) {
-        let mut facts = self.registry.facts.watch();
+        let mut facts = self.registry.facts.node.watch();
         let reached = tokio::time::timeout(limit, facts.wait_for(|node| node.phase == phase)).await;
         if reached.is_err() {
-            let node = self.registry.facts.node();
+            let node = self.registry.facts.node.get();
             panic!("not {} within {limit:?} but {}: {}", phase.name(), node.phase.name(), node.reason);
         }
     }
 
     /// Waits until the reason for the node's phase contains `text`, and returns that reason.
     pub async fn wait_for_reason(&self, text: &str, limit: Duration) -> String {
-        let mut facts = self.registry.facts.watch();
+        let mut facts = self.registry.facts.node.watch();
         let reached = tokio::time::timeout(limit, facts.wait_for(|node| node.reason.contains(text))).await;
         match reached {
             Ok(node) => node.unwrap().reason.clone(),
             Err(_) => panic!(
                 "no reason with `{text}` within {limit:?}, last: {}",
-                self.registry.facts.node().reason
+                self.registry.facts.node.get().reason
             ),
         }
     }

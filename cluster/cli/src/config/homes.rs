@@ -8,10 +8,10 @@ use orama_config::settings::homes::Home;
 use orama_config::settings::services::Service;
 use orama_config::settings::{Document, Scope, Settings};
 use orama_policy::Policy;
+use orama_protocol::agent::Status;
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::service_data::OwnData;
 use orama_protocol::statement::ClusterStatements;
-use orama_protocol::trials::StatusWithTrials;
 
 use super::services::release_policies;
 use crate::failure::{Exit, Failure};
@@ -25,7 +25,7 @@ use crate::{fleet, suggest};
 const SETTINGS_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
-pub fn status(gateway: &Gateway, node_id: &str) -> Result<StatusWithTrials, Failure> {
+pub fn status(gateway: &Gateway, node_id: &str) -> Result<Status, Failure> {
     let doing = format!("cannot get the status of {}", printable(node_id, 64));
     gateway.read(&format!("/v1/node/status?node_id={node_id}"), &doing)
 }
@@ -52,7 +52,7 @@ pub fn leaving(report: &FleetReport) -> BTreeSet<String> {
 
 /// Returns a record that names this node's machine. The generation is the sequence number of its settings.
 pub fn record(gateway: &Gateway, node_id: &str, generation: u64) -> Result<Home, Failure> {
-    let key = status(gateway, node_id)?.status.wireguard.map(|interface| interface.public_key);
+    let key = status(gateway, node_id)?.wireguard.map(|interface| interface.public_key);
     let lacking = || Failure::new(Exit::Failed, format!("cannot get the key of {node_id}")).next("try again");
     Ok(Home::new(node_id.into(), key.ok_or_else(lacking)?, generation))
 }

@@ -269,6 +269,12 @@ mod tests {
             },
             update: "no update source configured".into(),
             os_update: None,
+            trials: Vec::new(),
+            source_date: None,
+            minimum_age_hours: None,
+            own_data: None,
+            replicas: Vec::new(),
+            sites: Default::default(),
         }
     }
 

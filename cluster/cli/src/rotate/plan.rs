@@ -13,9 +13,7 @@ use orama_mesh::PrivateKey;
 use orama_protocol::Redacted;
 use orama_protocol::backup::BackupKey;
 use orama_protocol::roles::{NodeRole, Roles};
-use orama_protocol::rotate::{
-    REPLACED_MAX, ROTATION_PATH, RotationNode, RotationReply, RotationRequest, RotationState,
-};
+use orama_protocol::rotate::{REPLACED_MAX, ROTATION_PATH, RotationNode, RotationRequest, RotationState};
 use orama_protocol::rotation::{EARLIER_MAX, Rotation};
 use orama_protocol::statement::{Body, ClusterStatements, OwnerStatement};
 use orama_wallet::invite::is_for_worker;
@@ -127,15 +125,15 @@ impl Plan {
         let challenge = PrivateKey::generate();
         let path =
             format!("{ROTATION_PATH}?challenge={}", challenge.public().to_string().replace('+', "%2B"));
-        let reply: RotationReply =
+        let reply: RotationState =
             gateway.get(&path).and_then(|body| gateway::decode(ROTATION_PATH, &body)).map_err(failed)?;
-        if reply.state.next_certificate.is_some() {
-            return Err(super::elsewhere(reply.state.obstacle));
+        if reply.next_certificate.is_some() {
+            return Err(super::elsewhere(reply.obstacle));
         }
         if let Some((code, why)) = reply.obstacle() {
             return Err(refused(why).with_code(code));
         }
-        let state = reply.state;
+        let state = reply;
         let statements = statement::state(gateway)?;
         let owner = statement::owner_of(&statements)?.ok_or_else(|| refused("the cluster has no owner"))?;
         let roles: Roles = decided(&statements, &owner)?.unwrap_or_default();

@@ -220,7 +220,7 @@ fn check_removal(
         let status = homes::status(gateway, id)?;
         let data = status.own_data.and_then(|mut all| all.remove(name)).filter(|_| is_current);
         let has_copy = data.ok_or_else(|| unknown(id))?.has_copy;
-        if has_copy || status.status.named_alarms.iter().any(|alarm| alarm.name == format!("aside-{name}")) {
+        if has_copy || status.named_alarms.iter().any(|alarm| alarm.name == format!("aside-{name}")) {
             let mut disable = vec!["service", "disable", name];
             disable.extend(["--node", id].into_iter().filter(|_| settings.assigns(id, name)));
             let [disable, aside] =

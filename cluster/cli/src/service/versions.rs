@@ -291,9 +291,8 @@ impl Deployment<'_> {
             ProfileChange::Trying => Ok(Some("trying the version".into())),
             ProfileChange::Done if !in_use.run => Ok(None),
             ProfileChange::Done => {
-                let status = homes::status(&self.gateway, id)
-                    .ok()
-                    .and_then(|mut it| it.status.services.remove(self.name));
+                let status =
+                    homes::status(&self.gateway, id).ok().and_then(|mut it| it.services.remove(self.name));
                 let Some(status) = status else { return Ok(Some(String::new())) };
                 let is_steady =
                     !is_first || status.uptime_seconds.is_none_or(|seconds| seconds >= FIRST_SECONDS);

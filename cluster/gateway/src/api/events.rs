@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::{StreamExt as _, stream};
 use orama_protocol::Redacted;
-use orama_protocol::age::ReportWithAges;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::fleet::{may_fail, verdict};
+use orama_protocol::gateway::FleetReport;
 use orama_protocol::troubles::{self, Troubles};
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, Semaphore};
@@ -25,7 +25,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(3);
 const WATCHERS_MAX: usize = 64;
 
 pub struct Watchers {
-    last: Mutex<Option<(Instant, Arc<ReportWithAges>)>>,
+    last: Mutex<Option<(Instant, Arc<FleetReport>)>>,
     places: Arc<Semaphore>,
 }
 
@@ -36,12 +36,12 @@ impl Default for Watchers {
 }
 
 impl Watchers {
-    pub async fn report(&self, fleet: &Arc<Fleet>, agents: &Agents) -> Result<Arc<ReportWithAges>, ApiError> {
+    pub async fn report(&self, fleet: &Arc<Fleet>, agents: &Agents) -> Result<Arc<FleetReport>, ApiError> {
         let mut last = self.last.lock().await;
         if let Some((_, report)) = last.as_ref().filter(|(at, _)| orama_runtime::elapsed(at) < LOOK_EVERY) {
             return Ok(Arc::clone(report));
         }
-        let report = Arc::new(fleet.report_with_ages(agents).await?);
+        let report = Arc::new(fleet.report(agents).await?);
         *last = Some((orama_runtime::now(), Arc::clone(&report)));
         Ok(report)
     }
@@ -55,7 +55,7 @@ pub fn event(name: &str, data: &Value) -> String {
 pub fn follow(
     request: HttpRequest,
     credential: fn(&HttpRequest) -> Option<Redacted>,
-    tell: impl AsyncFnMut(&Operator, &ReportWithAges) -> Option<String> + 'static,
+    tell: impl AsyncFnMut(&Operator, &FleetReport) -> Option<String> + 'static,
 ) -> Result<HttpResponse, ApiError> {
     let place = request
         .app_data::<web::Data<Watchers>>()
@@ -89,8 +89,7 @@ pub async fn of_fleet(
     let head = registry.store(|registry| registry.audit_head()).await?.number;
     let last = request.headers().get("Last-Event-ID").and_then(|id| id.to_str().ok()?.parse().ok());
     let (mut after, mut said, mut known) = (last.unwrap_or(head).min(head), String::new(), Troubles::new());
-    follow(request, access::bearer, async move |_, reply| {
-        let report = &reply.report;
+    follow(request, access::bearer, async move |_, report| {
         let (mut text, there) = (String::new(), troubles::of(report));
         if said != verdict(report) {
             said = verdict(report);

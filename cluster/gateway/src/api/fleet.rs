@@ -13,10 +13,6 @@ pub async fn report(
     agents: web::Data<Agents>,
     request: HttpRequest,
 ) -> Result<HttpResponse, ApiError> {
-    let mut reply = fleet.report_with_ages(&agents).await?;
-    reply.report = node_key::limit_report(&request, reply.report).await?;
-    // A key that is limited to some nodes learns nothing of the others' releases.
-    reply.release_ages.retain(|age| reply.report.nodes.iter().any(|node| node.version == age.version));
-    reply.data_nodes.retain(|data| reply.report.nodes.iter().any(|node| node.node_id == data.node_id));
-    Ok(HttpResponse::Ok().json(reply))
+    let report = fleet.report(&agents).await?;
+    Ok(HttpResponse::Ok().json(node_key::limit_report(&request, report).await?))
 }

@@ -129,9 +129,17 @@ pub async fn limit_report(request: &HttpRequest, mut report: FleetReport) -> Res
     let is_own = |node_id: &str| nodes.iter().any(|node| node.node_id == node_id && scope.has(node));
     report.nodes.retain(|node| is_own(&node.node_id));
     report.alarms.retain(|alarm| is_own(&alarm.node_id));
-    let FleetReport { at, nodes, alarms, cluster, degraded, .. } = report;
-    let shown = serde_json::json!({
-        "at": at, "nodes": nodes, "alarms": alarms, "cluster": cluster, "degraded": degraded,
-    });
-    serde_json::from_value(shown).map_err(|error| ApiError::internal(&error))
+    report.release_ages.retain(|age| report.nodes.iter().any(|node| node.version == age.version));
+    report.data_nodes.retain(|data| is_own(&data.node_id));
+    let FleetReport { at, nodes, alarms, cluster, degraded, release_ages, data_nodes, .. } = report;
+    Ok(FleetReport {
+        at,
+        nodes,
+        alarms,
+        cluster,
+        degraded,
+        release_ages,
+        data_nodes,
+        ..FleetReport::default()
+    })
 }

@@ -12,11 +12,11 @@ use std::sync::Arc;
 
 use actix_web::http::{StatusCode, header};
 use actix_web::{HttpRequest, HttpResponse, ResponseError, web};
-use maud::{Markup, html};
+use maud::{Html, html};
 use orama_protocol::Redacted;
-use orama_protocol::age::ReportWithAges;
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::errors::ErrorCode;
+use orama_protocol::gateway::FleetReport;
 use orama_protocol::gateway::{DecisionRequest, OperatorRole};
 use orama_protocol::logs::LogQuery;
 use orama_wallet::SignIn;
@@ -87,7 +87,7 @@ impl ResponseError for PageError {
 
 type Answer = Result<HttpResponse, PageError>;
 
-fn page(status: StatusCode, cluster: Option<&ClusterInfo>, content: Markup) -> HttpResponse {
+fn page(status: StatusCode, cluster: Option<&ClusterInfo>, content: Html) -> HttpResponse {
     let mut response = HttpResponse::build(status);
     response
         .insert_header((header::CONTENT_SECURITY_POLICY, POLICY))
@@ -100,12 +100,12 @@ async fn cluster(registry: &web::Data<Registry>) -> Result<ClusterInfo, ApiError
 }
 
 /// Refreshes share one recent report, however many tabs are open. A page load gets a new one.
-async fn report(request: &HttpRequest) -> Result<Arc<ReportWithAges>, ApiError> {
+async fn report(request: &HttpRequest) -> Result<Arc<FleetReport>, ApiError> {
     let (fleet, agents) = (data::<Fleet>(request)?, data::<Agents>(request)?);
     if request.headers().contains_key(REFRESH_HEADER) {
         return data::<Watchers>(request)?.report(fleet, agents).await;
     }
-    Ok(Arc::new(fleet.report_with_ages(agents).await?))
+    Ok(Arc::new(fleet.report(agents).await?))
 }
 
 async fn show_fleet(request: HttpRequest) -> Answer {
@@ -114,9 +114,9 @@ async fn show_fleet(request: HttpRequest) -> Answer {
     }
     let operator = session::operator(&request).await?;
     let filter = Form::parse(request.query_string().as_bytes()).get("q").unwrap_or_default();
-    let reply = report(&request).await?;
-    let activity = Activity::fetch(&request, &reply.report).await?.show(&reply);
-    Ok(page(StatusCode::OK, reply.report.cluster.as_ref(), view::home(&operator, &reply, &filter, &activity)))
+    let report = report(&request).await?;
+    let activity = Activity::fetch(&request, &report).await?.show(&report);
+    Ok(page(StatusCode::OK, report.cluster.as_ref(), view::home(&operator, &report, &filter, &activity)))
 }
 
 async fn show_node(
@@ -131,8 +131,7 @@ async fn show_node(
     let query = LogQuery { service: Some(service), grep: form.get("grep"), ..LogQuery::default() };
     query.check().map_err(ApiError::bad_request)?;
     let node = lookup::find(&registry, Some(node.into_inner()), None).await?;
-    let reply = report(&request).await?;
-    let report = &reply.report;
+    let report = &*report(&request).await?;
     let row = report.nodes.iter().find(|row| row.node_id == node.node_id);
     let row =
         row.ok_or_else(|| ApiError::coded(ErrorCode::UnknownNode, format!("no node {}", node.node_id)))?;
@@ -150,8 +149,8 @@ async fn show_node(
 /// For tabs that still run the script of an earlier release, which expects these four elements.
 async fn stream(request: HttpRequest) -> Result<HttpResponse, ApiError> {
     session::operator(&request).await?;
-    events::follow(request, session::credential, async |operator, reply| {
-        let parts = html! { (view::summary(operator, reply)) (view::table(&reply.report, "")) };
+    events::follow(request, session::credential, async |operator, report| {
+        let parts = html! { (view::summary(operator, report)) (view::table(report, "")) };
         Some(events::event("fleet", &parts.into_string().into()))
     })
 }

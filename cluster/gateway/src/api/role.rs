@@ -7,11 +7,11 @@ use futures_util::future::join_all;
 use orama_config::settings::Settings;
 use orama_keyshare::printable;
 use orama_protocol::agent::ServiceStatus;
+use orama_protocol::agent::Status;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::role_change::{RoleChange, RoleList, RoleOfNode};
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::statement::STATEMENT_LIMIT_BYTES;
-use orama_protocol::trials::StatusWithTrials;
 
 use super::{ApiError, lookup, request};
 use crate::clients::agents::Agents;
@@ -129,8 +129,7 @@ async fn stopping(
     force: bool,
 ) -> Result<Vec<String>, ApiError> {
     let node_id = &node.node_id;
-    let own =
-        status::agent_with_trials(agents, node, LOOK_LIMIT).await.ok().filter(|it| !it.status.is_locked());
+    let own = status::agent(agents, node, LOOK_LIMIT).await.ok().filter(|it| !it.is_locked());
     if own.is_none() && !force {
         return Err(conflict(format!(
             "{node_id} is locked or unreachable, so it cannot leave its Raft groups; bring it back, remove it, or force it"
@@ -147,7 +146,7 @@ async fn stopping(
     // One that is silent is taken to run what the others do.
     let is_silent = own.is_none();
     let mut services =
-        own.map_or_else(|| others.iter().flat_map(Services::clone).collect(), |it| it.status.services);
+        own.map_or_else(|| others.iter().flat_map(Services::clone).collect(), |it| it.services);
     services.retain(|name, _| name != GUARDIAN && !settings.assigns(node_id, name));
     if let Some(name) = unserved(&services, &others) {
         return Err(conflict(format!(
@@ -169,7 +168,7 @@ async fn stopping(
 }
 
 /// Names a service whose clients use this node's copy, and that the node would not run as a worker.
-fn stranded(own: &StatusWithTrials, node_id: &str, settings: &Settings) -> Option<String> {
+fn stranded(own: &Status, node_id: &str, settings: &Settings) -> Option<String> {
     let name = printable(own_data::served_by(own, node_id).find(|name| !settings.assigns(node_id, name))?);
     Some(format!(
         "{node_id} has the data of {name}, which it would not run as a worker; \
@@ -211,7 +210,7 @@ mod tests {
             "healthy": true, "uptime_seconds": 1, "slot": "a", "alarms": [], "services": {}, "update": "",
             "agent": { "version": "", "rss_bytes": 1, "root_processes": 1, "actor_restarts": {} },
             "own_data": { "db": { "has_copy": true, "served_by": "node-10.0.0.2" } } });
-        let own: StatusWithTrials = serde_json::from_value(status).unwrap();
+        let own: Status = serde_json::from_value(status).unwrap();
         let why = |node_id, settings| stranded(&own, node_id, &Settings::parse(settings).unwrap());
         assert!(why("node-10.0.0.2", "").unwrap().contains("`orama service enable db --node node-10.0.0.2`"));
         assert_eq!(why("node-10.0.0.2", "node.'node-10.0.0.2'.services.db.run = true"), None);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use actix_web::http::Method;
 use actix_web::web;
-use orama_protocol::age::ReportWithAges;
+use orama_protocol::agent::Status;
 use orama_protocol::agent::{CommandRequest, CommandResponse};
 use orama_protocol::alarms::{HEARTBEAT_PATH, HeartbeatStatus, NewHeartbeat};
 use orama_protocol::audit::{AUDIT_PATH, AuditPage, WITNESSES_PATH, Witnesses};
@@ -13,6 +13,7 @@ use orama_protocol::backup::*;
 use orama_protocol::cluster::{CLUSTER_NAME_PATH, ClusterInfo, ClusterName, LABEL_CHANGE_PATH, LabelChange};
 use orama_protocol::diagnosis::{Diagnosis, NODE_DIAGNOSIS_PATH};
 use orama_protocol::enroll::{ENROLL_SOCKET_PATH, EnrollResponse, PLACE_PATH, PlaceAnswer};
+use orama_protocol::gateway::FleetReport;
 use orama_protocol::gateway::*;
 use orama_protocol::images::{ImageProgress, NODE_IMAGE_PATH};
 use orama_protocol::invite::*;
@@ -33,7 +34,7 @@ use orama_protocol::replicas::{
     NODE_COMPARE_PATH, NODE_REPLICAS_PATH, REBUILD_PATH, RebuildRequest, ReplicaSurvey,
 };
 use orama_protocol::role_change::{ROLE_PATH, RoleChange, RoleList};
-use orama_protocol::rotate::{ROTATION_PATH, RotationReply, RotationRequest};
+use orama_protocol::rotate::{ROTATION_PATH, RotationRequest, RotationState};
 use orama_protocol::service_data::{MOVE_PATH, MoveRequest};
 use orama_protocol::services::{
     AUTHORITY_PATH, Authority, CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest,
@@ -45,7 +46,6 @@ use orama_protocol::statement::{
     STATEMENT_SECRETS_PATH, STATEMENTS_PATH, SettingsHistory,
 };
 use orama_protocol::tasks::*;
-use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::{ROLLBACK_PATH, RollbackRequest};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
@@ -132,9 +132,9 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Open the WebSocket on which a node waits for enrollment
     GET ENROLL_SOCKET_PATH, Access::Anyone, enroll::socket() -> [];
     /// Get a node's status
-    GET "/v1/node/status", READ, node::status[NodeQuery]() -> [StatusWithTrials];
+    GET "/v1/node/status", READ, node::status[NodeQuery]() -> [Status];
     /// Send a command to a node or one of its services
-    POST "/v1/node/command", OPERATE, node::command[NodeQuery](CommandRequest) -> [CommandResponse, StatusWithTrials];
+    POST "/v1/node/command", OPERATE, node::command[NodeQuery](CommandRequest) -> [CommandResponse, Status];
     /// Check for, apply, pause or resume a node's update
     POST "/v1/node/update", OPERATE, update::order[NodeQuery](NodeUpdateRequest) -> [CommandResponse];
     /// Reboot a node into its previous release, as authorized by the owner's rollback statement
@@ -254,9 +254,9 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Get the owner's latest statements with their secrets
     POST STATEMENT_SECRETS_PATH, OWN, statements::list_with_secrets(Object) -> [ClusterStatements];
     /// Get what a rotation of the cluster secret would change, or how far it is
-    GET ROTATION_PATH, OWN, rotation::show[rotation::StateQuery]() -> [RotationReply];
+    GET ROTATION_PATH, OWN, rotation::show[rotation::StateQuery]() -> [RotationState];
     /// Begin a rotation that the owner signed
-    POST ROTATION_PATH, OWN, rotation::begin(RotationRequest) -> [RotationReply];
+    POST ROTATION_PATH, OWN, rotation::begin(RotationRequest) -> [RotationState];
     /// Let a wallet sign in
     POST WALLETS_PATH, OWN, sign_in::appoint(OperatorWallet) -> [OperatorWallet];
     /// List operators' wallets
@@ -294,7 +294,7 @@ pub const PUBLIC_ROUTES: &[Route] = routes! {
     /// Get Prometheus metrics of the fleet and the gateway
     GET "/v1/fleet/metrics", READ, metrics::of_fleet() -> [] "text/plain";
     /// Get the state of every node
-    GET "/v1/fleet/report", READ, fleet::report() -> [ReportWithAges];
+    GET "/v1/fleet/report", READ, fleet::report() -> [FleetReport];
     /// Stream server-sent events: verdict, trouble, over, audit
     GET "/v1/fleet/events", READ, events::of_fleet() -> [] "text/event-stream";
     /// Pause or resume updates, or one release

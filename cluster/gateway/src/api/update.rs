@@ -96,7 +96,7 @@ async fn ready(
     force: bool,
 ) -> Result<Option<Release>, ApiError> {
     // It may have a newer one since it was looked at, and a gateway that has just started knows nothing.
-    let looked = status::agent_with_trials(agents, node, LOOK_LIMIT).await;
+    let looked = status::agent(agents, node, LOOK_LIMIT).await;
     rollouts.see(&node.node_id, looked.as_ref().ok());
     if let Err(why) = looked {
         let what = format!("cannot find out which release is ready: {why}");

@@ -12,7 +12,6 @@ use orama_protocol::keys::{AGENT_SHARE_CHECK_PATH, ShareCheck};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::service_data::{DataNode, OwnData};
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
-use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::{Release, UpdateStatus};
 use tokio::time::timeout;
 
@@ -34,14 +33,6 @@ const BOOTS: usize = 4;
 
 /// The agent's status, with a custody that makes sense and an update in short. Without `wireguard`, which grows with the cluster.
 pub async fn agent(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
-    agent_with_trials(agents, node, limit).await.map(|reply| reply.status)
-}
-
-pub(crate) async fn agent_with_trials(
-    agents: &Agents,
-    node: &Node,
-    limit: Duration,
-) -> Result<StatusWithTrials, String> {
     read(agents, node, "?peers=none", limit).await
 }
 
@@ -60,36 +51,27 @@ pub(crate) fn data_nodes(node_id: &str, own_data: BTreeMap<String, OwnData>) -> 
 
 /// With all WireGuard peers.
 pub async fn with_peers(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
-    read(agents, node, "", limit).await.map(|reply| reply.status)
+    read(agents, node, "", limit).await
 }
 
 /// The node may leave out the peers that are in this client's last list and that it hears at the listed address.
-pub async fn with_unusual_peers(
-    agents: &Agents,
-    node: &Node,
-    limit: Duration,
-) -> Result<StatusWithTrials, String> {
+pub async fn with_unusual_peers(agents: &Agents, node: &Node, limit: Duration) -> Result<Status, String> {
     let query = agents.list_digest(node).map(|digest| format!("?peers={digest}"));
     read(agents, node, &query.unwrap_or_default(), limit).await
 }
 
-async fn read(
-    agents: &Agents,
-    node: &Node,
-    query: &str,
-    limit: Duration,
-) -> Result<StatusWithTrials, String> {
+async fn read(agents: &Agents, node: &Node, query: &str, limit: Duration) -> Result<Status, String> {
     let reply = agents.ask(node, Ask::Get(&format!("/v1/agent/status{query}")), Some(limit)).await;
     let reply = reply.map_err(|error| error.to_string())?;
     if !reply.status.is_success() {
         return Err(format!("the agent answered {}", reply.status));
     }
-    let mut found: StatusWithTrials = serde_json::from_slice(&reply.body)
+    let mut found: Status = serde_json::from_slice(&reply.body)
         .map_err(|error| format!("the agent's status is not understood: {error}"))?;
-    if let Some(custody) = &mut found.status.custody {
+    if let Some(custody) = &mut found.custody {
         check(custody)?;
     }
-    found.status.os_update.iter_mut().for_each(shorten);
+    found.os_update.iter_mut().for_each(shorten);
     Ok(found)
 }
 

@@ -135,9 +135,7 @@ impl Budget {
         let asked = survey.nodes().filter(|node| only.is_none_or(|only| only.node_id == node.node_id));
         let looks = asked.map(|node| async move {
             let look = match node.role {
-                Role::Agent => {
-                    status::agent_with_trials(agents, node, LOOK_LIMIT).await.map(|it| Look::Node(it.into()))
-                }
+                Role::Agent => status::agent(agents, node, LOOK_LIMIT).await.map(|it| Look::Node(it.into())),
                 Role::Peer => status::guardian(node.wg_ip, LOOK_LIMIT).await.map(|()| Look::Host),
             };
             (node.node_id.clone(), look.unwrap_or(Look::Unreachable))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use orama_protocol::age::ReportWithAges;
+use orama_protocol::age::ReleaseAge;
 use orama_protocol::agent::HealthReport;
 use orama_protocol::alarms::AlarmName;
 use orama_protocol::backup::node_part;
@@ -18,7 +18,6 @@ use orama_protocol::gateway::{Alarm, FleetReport, NodeReport};
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::service_data::DataNode;
 use orama_protocol::states::{NodePhase, NodeRole};
-use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::UpdateState;
 
 use super::Wake;
@@ -114,10 +113,6 @@ impl Fleet {
     }
 
     pub async fn report(self: &Arc<Self>, agents: &Agents) -> Result<FleetReport, SqlError> {
-        Ok(self.report_with_ages(agents).await?.report)
-    }
-
-    pub async fn report_with_ages(self: &Arc<Self>, agents: &Agents) -> Result<ReportWithAges, SqlError> {
         let Read {
             nodes,
             failures,
@@ -234,13 +229,13 @@ impl Fleet {
             sites,
             cluster: Some(cluster),
             cluster_alarms: self.named_alarms.current(),
-            degraded: None,
+            ..FleetReport::default()
         };
         if let Some(standby) = &self.standby {
             standby.mark(&mut report);
         }
         let dates = answers.iter().filter_map(|(it, _)| Some((it.report.version.as_str(), it.source_date?)));
-        let mut reply = ReportWithAges::new(report, dates, u64::try_from(now()).unwrap_or(0));
+        report.release_ages = ReleaseAge::of_fleet(dates, u64::try_from(now()).unwrap_or(0));
         // Of the reports of one copy, the one with its size is sorted last and stays.
         let reported = BTreeSet::from_iter(answers.iter().flat_map(|(answer, _)| &answer.data_nodes));
         let copies =
@@ -251,10 +246,10 @@ impl Fleet {
             copy.backup_age_seconds = copy.backed_up_at.map(|at| u64::try_from(now() - at).unwrap_or(0));
             Some(copy)
         };
-        reply.data_nodes = copies.into_values().filter_map(with_backup).collect();
-        reply.service_health =
+        report.data_nodes = copies.into_values().filter_map(with_backup).collect();
+        report.service_health =
             answers.into_iter().map(|(answer, node)| (node.node_id.clone(), answer.service_health)).collect();
-        Ok(reply)
+        Ok(report)
     }
 
     /// Does not ask the nodes, as a stolen one would delay the alarm: of each, it has only the name.
@@ -267,14 +262,9 @@ impl Fleet {
             at: rfc3339(now()),
             nodes: names.into_iter().map(named).collect(),
             alarms,
-            rollout: None,
-            expiring_certificate: None,
-            restored: None,
-            finalization: None,
-            sites: vec![],
             cluster: Some(cluster),
             cluster_alarms: self.named_alarms.current(),
-            degraded: None,
+            ..FleetReport::default()
         })
     }
 
@@ -282,7 +272,7 @@ impl Fleet {
         let enrolling = node.confirmed_at.is_none();
         let mut report = blank(&node, NodeRole::Agent);
         let limit = if enrolling { ENROLLING_LIMIT } else { NODE_LIMIT };
-        let looked = status::agent_with_trials(agents, &node, limit).await;
+        let looked = status::agent(agents, &node, limit).await;
         // Whoever watches an update need not wait for the next visit.
         self.rollouts.see(&node.node_id, looked.as_ref().ok());
         match looked {
@@ -293,7 +283,8 @@ impl Fleet {
                 }
                 Answer { report, ..Answer::default() }
             }
-            Ok(StatusWithTrials { status, source_date, own_data, .. }) => {
+            Ok(mut status) => {
+                let (source_date, own_data) = (status.source_date, status.own_data.take());
                 let past = is_past_enrollment(&status);
                 let gives_shares = status::own_guardian(&status) != Some(false);
                 let groups = sites::groups(&status);

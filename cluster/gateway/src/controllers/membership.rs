@@ -197,10 +197,9 @@ impl Membership {
                 async move { (node, visit(&self.registry, agents, node, list, whereabouts, repeat).await) }
             });
             let mut visits = stream::iter(visits).buffer_unordered(AT_ONCE);
-            while let Some((node, (outcome, answer))) = visits.next().await {
+            while let Some((node, (outcome, status))) = visits.next().await {
                 note(book, node, &outcome);
-                self.rollouts.see(&node.node_id, answer.as_ref());
-                let status = answer.map(|answer| answer.status);
+                self.rollouts.see(&node.node_id, status.as_ref());
                 let interface = status.as_ref().and_then(|status| status.wireguard.as_ref());
                 memory.witnesses.record(&node.node_id, interface);
                 let mut awaited =

@@ -22,10 +22,10 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use futures_util::future::join_all;
+use orama_protocol::agent::Status;
 use orama_protocol::alarms::AlarmName;
 use orama_protocol::gateway::{Alarm, RolloutReport};
 use orama_protocol::states::AlarmKind;
-use orama_protocol::trials::StatusWithTrials;
 use orama_protocol::update::{Release, UpdateOrder, UpdateRequest};
 use tokio::sync::Notify;
 
@@ -122,7 +122,7 @@ impl Rollouts {
     }
 
     /// Records the status of a node, or with `None` that the node does not answer.
-    pub fn see(&self, node_id: &str, status: Option<&StatusWithTrials>) {
+    pub fn see(&self, node_id: &str, status: Option<&Status>) {
         if self.lock().sights.see_status(node_id, status, now()) {
             self.news.notify_one();
         }
@@ -238,7 +238,7 @@ impl Rollouts {
         leases.retain(|lease| lease.outcome == Some(Outcome::Updated) && versions.contains(&lease.version));
         nodes.retain(|node| leases.iter().any(|lease| lease.node_id == node.node_id));
         let looks = nodes.iter().map(async |node| {
-            self.see(&node.node_id, status::agent_with_trials(agents, node, LOOK_LIMIT).await.ok().as_ref());
+            self.see(&node.node_id, status::agent(agents, node, LOOK_LIMIT).await.ok().as_ref());
         });
         join_all(looks).await;
         Ok(())

@@ -23,7 +23,7 @@ use orama_protocol::alarms::AlarmName;
 use orama_protocol::backup::BackupKey;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::roles::Roles;
-use orama_protocol::rotate::{RotationNode, RotationReply, RotationRequest, RotationState};
+use orama_protocol::rotate::{RotationNode, RotationRequest, RotationState};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH, Commit, Grant, Rotation};
 use orama_protocol::statement::{AGENT_STATEMENTS_PATH, Body as _};
 use orama_wallet::statement::Certificate;
@@ -90,7 +90,7 @@ impl Rotations {
         self: &Arc<Self>,
         agents: &Agents,
         challenge: Option<&str>,
-    ) -> Result<RotationReply, SqlError> {
+    ) -> Result<RotationState, SqlError> {
         let (nodes, mut state) = self.store(Self::read).await?;
         let path = challenge.map(|challenge| format!("{AGENT_GRANT_PATH}?challenge={challenge}"));
         let ask = async |(node, shown): (&Node, &mut RotationNode)| {
@@ -106,11 +106,11 @@ impl Rotations {
         if challenge.is_some() && state.obstacle.is_none() && state.next_certificate.is_none() {
             state.obstacle = quorum::obstacle(&self.registry, agents, &nodes).await?;
             if state.obstacle.is_some() {
-                return Ok(RotationReply::new(state, ErrorCode::VotersRemain));
+                return Ok(state.with_obstacle_code(ErrorCode::VotersRemain));
             }
             state.obstacle = refusals.into_iter().flatten().next();
         }
-        Ok(RotationReply::new(state, ErrorCode::Conflict))
+        Ok(state.with_obstacle_code(ErrorCode::Conflict))
     }
 
     fn read(&self) -> Result<(Vec<Node>, RotationState), SqlError> {
@@ -126,6 +126,7 @@ impl Rotations {
         };
         let next_certificate = registry.handover()?.map(|handover| handover.rotation.certificate);
         let state = RotationState {
+            obstacle_code: None,
             nodes: nodes.iter().map(shown).collect(),
             epoch: rotated.epoch,
             certificate: self.certificate.clone(),

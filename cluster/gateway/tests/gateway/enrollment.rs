@@ -7,7 +7,7 @@ use futures_util::future::join;
 use orama_gateway::registry::{Handover, NodeKey};
 use orama_gateway::token;
 use orama_protocol::Redacted;
-use orama_protocol::enroll::{GatewayMessage, NodeFrame, NodeMessage};
+use orama_protocol::enroll::{GatewayMessage, NodeMessage};
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::finalize::Finalization;
 use orama_protocol::mesh_control::MeshPeer;
@@ -365,7 +365,8 @@ async fn a_node_that_refuses_keeps_waiting_and_the_invite_stays_good() {
     let invite = gateway.invite().await;
     let refusal = async {
         node.configured().await;
-        node.say(NodeMessage::Refused { reason: "peer 3 has no key".into() }).await;
+        node.say(NodeMessage::Refused { reason: "peer 3 has no key".into(), error_code: String::new() })
+            .await;
     };
     let ((status, body), ()) = join(gateway.enroll(CODE, &invite, "203.0.113.7"), refusal).await;
     assert_eq!(status, 502);
@@ -374,7 +375,7 @@ async fn a_node_that_refuses_keeps_waiting_and_the_invite_stays_good() {
     assert!(gateway.mesh.peers().is_empty());
     let coded = async {
         node.configured().await;
-        let frame = NodeFrame::refused(ErrorCode::ClockMismatch, "any words".into());
+        let frame = NodeMessage::refused(ErrorCode::ClockMismatch, "any words".into());
         node.frame(Message::Text(json!(frame).to_string().into())).await;
     };
     let ((_, body), ()) = join(gateway.enroll(CODE, &invite, "203.0.113.7"), coded).await;

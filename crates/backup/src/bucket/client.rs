@@ -134,8 +134,6 @@ impl Bucket {
             .map_or_else(|| self.bucket.base_url().clone(), |key| self.bucket.object_url(&self.object(key)));
         let (id, secret, region) = (self.credentials.key(), self.credentials.secret(), self.bucket.region());
         let (seconds, query, signed) = (SIGNATURE_LIFETIME.as_secs(), query.iter().copied(), headers.clone());
-        // rusty-s3 has another version of jiff.
-        let now = std::time::SystemTime::from(now).try_into().map_err(Error::other)?;
         let url =
             rusty_s3::signing::sign(&now, method, url, id, secret, None, region, seconds, query, signed);
         let range = offset.map(|start| format!("bytes={start}-{}", start + PIECE_BYTES as u64 - 1));

@@ -78,7 +78,7 @@ impl std::fmt::Display for BackupPrograms {
 impl Policy {
     /// With programs, the format of `backup` is `Files`, which is what a stopped service and an older gateway use.
     pub fn backup_programs(&self) -> Option<&BackupPrograms> {
-        self.1.backup_programs.as_ref()
+        self.0.backup_programs.as_ref()
     }
 }
 

@@ -84,36 +84,32 @@ fn the_messages_of_released_peers_get_their_codes() {
 }
 
 #[test]
-fn a_nodes_refusal_is_read_by_its_code_and_only_without_one_by_its_text() {
+fn a_nodes_refusal_is_read_by_its_code() {
     use ErrorCode::{ClockMismatch, EnrollmentRefused};
 
-    use crate::enroll::{NodeFrame, NodeMessage};
+    use crate::enroll::NodeMessage;
     let clock = "but this node's clock says 1970";
-    for (frame, expected) in [
-        (NodeFrame::refused(ClockMismatch, "other words".into()), Some(ClockMismatch)),
-        (NodeFrame::refused(EnrollmentRefused, clock.into()), Some(EnrollmentRefused)),
-        (NodeFrame::refused(ErrorCode::AgentTokenRejected, String::new()), Some(EnrollmentRefused)),
-        (NodeMessage::Refused { reason: clock.into() }.into(), Some(ClockMismatch)),
-        (NodeMessage::Provisioned.into(), None),
+    for (message, expected) in [
+        (NodeMessage::refused(ClockMismatch, "other words".into()), Some(ClockMismatch)),
+        (NodeMessage::refused(EnrollmentRefused, clock.into()), Some(EnrollmentRefused)),
+        (NodeMessage::refused(ErrorCode::AgentTokenRejected, String::new()), Some(EnrollmentRefused)),
+        (NodeMessage::Provisioned, None),
     ] {
-        let text = serde_json::to_string(&frame).unwrap();
-        assert_eq!(serde_json::from_str::<NodeFrame>(&text).unwrap().refusal(), expected, "{text}");
-        serde_json::from_str::<NodeMessage>(&text).expect("a released gateway reads it");
+        let text = serde_json::to_string(&message).unwrap();
+        assert_eq!(serde_json::from_str::<NodeMessage>(&text).unwrap().refusal(), expected, "{text}");
     }
-    assert_eq!(ErrorCode::of_uncoded(401, clock), ErrorCode::StatementOutOfTime);
 }
 
 #[test]
-fn the_obstacle_to_a_rotation_is_read_by_its_code_and_only_without_one_by_its_text() {
-    use crate::rotate::{RotationReply, RotationState, STILL_VOTES};
+fn the_obstacle_to_a_rotation_is_read_by_its_code() {
+    use crate::rotate::{RotationState, STILL_VOTES};
     let state =
         |obstacle: &str| RotationState { obstacle: Some(obstacle.into()), ..RotationState::default() };
-    let read = |sent: serde_json::Value| {
-        serde_json::from_value::<RotationReply>(sent).unwrap().obstacle().map(|it| it.0)
+    let read = |sent: RotationState| {
+        serde_json::from_value::<RotationState>(json!(sent)).unwrap().obstacle().map(|it| it.0)
     };
     let (remain, conflict) = (ErrorCode::VotersRemain, ErrorCode::Conflict);
-    assert_eq!(read(serde_json::json!(RotationReply::new(state("other words"), remain))), Some(remain));
-    assert_eq!(read(serde_json::json!(RotationReply::new(state(STILL_VOTES), conflict))), Some(conflict));
-    assert_eq!(read(serde_json::json!(state(STILL_VOTES))), Some(remain));
-    assert_eq!(read(serde_json::json!(RotationReply::new(RotationState::default(), conflict))), None);
+    assert_eq!(read(state("other words").with_obstacle_code(remain)), Some(remain));
+    assert_eq!(read(state(STILL_VOTES).with_obstacle_code(conflict)), Some(conflict));
+    assert_eq!(read(RotationState::default().with_obstacle_code(conflict)), None);
 }

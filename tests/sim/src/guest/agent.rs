@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use orama_actors::registry::Registry;
+use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::facts::Facts;
 use orama_actors::shared::ports::{Console, Launcher};
 use orama_agent::agent_log::{self, AgentLog, LogLayer};
@@ -52,7 +52,7 @@ struct Simulated {
 
 pub fn boot() -> ExitCode {
     let screen = screen().expect("the console opens");
-    let ended = run(&screen).inspect_err(|error| screen.line(&orama_actors::describe(&**error)));
+    let ended = run(&screen).inspect_err(|error| screen.line(&orama_failure::chain(&**error)));
     screen.terminal.finish();
     let Ok(end) = ended else { return ExitCode::FAILURE };
     std::thread::sleep(SHUTDOWN);
@@ -101,7 +101,7 @@ fn run(screen: &Arc<Screen>) -> Result<End, Failure> {
 }
 
 impl Platform for Simulated {
-    fn attend(&self, registry: &Registry) {
+    fn attend(&self, registry: &ActorRegistry) {
         let books = [registry.facts.tasks.clone(), registry.restarts.tasks().clone()];
         let running = move || {
             let all = books.iter().flat_map(|book| book.all());

@@ -104,7 +104,7 @@ impl Launcher for Processes {
         stderr: OwnedFd,
     ) -> Result<Box<dyn Child>, LaunchFailure> {
         let started = self.start(service, (stdout.as_raw_fd(), stderr.as_raw_fd()));
-        started.map_err(|error| LaunchFailure(orama_actors::describe(&*error)))
+        started.map_err(|error| LaunchFailure(orama_failure::chain(&*error)))
     }
 
     fn prepare(
@@ -142,7 +142,7 @@ impl Launcher for Processes {
             output,
             None,
         );
-        started.map_err(|error| LaunchFailure(orama_actors::describe(&*error)))
+        started.map_err(|error| LaunchFailure(orama_failure::chain(&*error)))
     }
 }
 
@@ -184,7 +184,7 @@ impl Child for Process {
 
     fn became_ready(&self) {
         if let Some(Err(error)) = self.joins.as_ref().map(Seat::set_joined) {
-            tracing::error!("{}", orama_actors::describe(&error));
+            tracing::error!("{}", orama_failure::chain(&error));
         }
     }
 

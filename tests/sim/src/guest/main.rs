@@ -48,7 +48,7 @@ fn main() -> ExitCode {
         _ => Err(format!("unknown subcommand {arguments:?}").into()),
     };
     let Err(error) = done else { return ExitCode::SUCCESS };
-    eprintln!("{}", orama_actors::describe(&*error));
+    eprintln!("{}", orama_failure::chain(&*error));
     ExitCode::FAILURE
 }
 

@@ -91,7 +91,7 @@ impl Machine {
             Ok(Probe::Unfinished { .. }) => Header::Unfinished,
             Ok(Probe::Leaving) => Header::Leaving,
             Ok(Probe::Enrolled { state, .. }) => Header::Enrolled(Box::new(state)),
-            Err(error) => Header::Damaged(orama_actors::describe(&error)),
+            Err(error) => Header::Damaged(orama_failure::chain(&error)),
         }
     }
 

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix_web::HttpRequest;
-use maud::{Markup, html};
-use orama_protocol::age::ReportWithAges;
+use maud::{Html, html};
 use orama_protocol::audit::Entry;
 use orama_protocol::backup::BackupStatus;
 use orama_protocol::fleet::nodes;
@@ -76,11 +75,10 @@ impl Activity {
         }
     }
 
-    pub fn show(&self, reply: &ReportWithAges) -> Markup {
-        let report = &reply.report;
+    pub fn show(&self, report: &FleetReport) -> Html {
         let unavailable = |why: &String| html! { p.bad { "Unavailable: " (why) } };
         let applications =
-            self.applications.as_ref().map_or_else(unavailable, |all| all.show(reply, &self.directory));
+            self.applications.as_ref().map_or_else(unavailable, |all| all.show(report, &self.directory));
         let update = self.degraded.as_ref().map_or_else(|| update(report), unavailable);
         let backup = self.backup.as_ref().map_or_else(unavailable, |status| backup(status, &report.at));
         let audit = self.audit.as_ref().map_or_else(unavailable, |entries| commands(entries, &report.at));
@@ -102,7 +100,7 @@ fn is_unfinished(release: &RolloutRelease, report: &FleetReport) -> bool {
     release.stopped.is_some() || release.down > 0 || (release.updated < release.of && runs_another)
 }
 
-fn update(report: &FleetReport) -> Markup {
+fn update(report: &FleetReport) -> Html {
     let releases = report.rollout.iter().flat_map(|rollout| &rollout.releases);
     let releases = Vec::from_iter(releases.filter(|release| is_unfinished(release, report)));
     let mut steps = BTreeMap::<_, usize>::new();
@@ -128,7 +126,7 @@ fn update(report: &FleetReport) -> Markup {
     }
 }
 
-fn rollout(RolloutRelease { version, updated, failed, down, of, stopped, .. }: &RolloutRelease) -> Markup {
+fn rollout(RolloutRelease { version, updated, failed, down, of, stopped, .. }: &RolloutRelease) -> Html {
     html! {
         p {
             progress max=(of) value=(updated) aria-hidden="true" {}
@@ -141,7 +139,7 @@ fn rollout(RolloutRelease { version, updated, failed, down, of, stopped, .. }: &
     }
 }
 
-fn backup(status: &BackupStatus, now: &str) -> Markup {
+fn backup(status: &BackupStatus, now: &str) -> Html {
     let Some(target) = &status.target else {
         let advice = "No backups are scheduled. `orama backup create --output FILE` makes one now, \
                       and a bucket in the settings' [backup] section schedules them.";
@@ -162,7 +160,7 @@ fn backup(status: &BackupStatus, now: &str) -> Markup {
 }
 
 /// Shows the newest command first. A request and its outcome are two entries, but only one row.
-fn commands(entries: &[Entry], now: &str) -> Markup {
+fn commands(entries: &[Entry], now: &str) -> Html {
     let requests = entries.iter().rev().filter(|entry| entry.answers == 0).take(COMMANDS_SHOWN);
     let row = |request: &Entry| {
         let outcome = entries.iter().find(|entry| entry.answers == request.number);
@@ -234,8 +232,11 @@ mod tests {
     #[test]
     fn a_degraded_gateway_does_not_claim_that_no_update_is_running() {
         let report: FleetReport = serde_json::from_value(json!({ "at": NOW, "nodes": [] })).unwrap();
-        let reply = ReportWithAges::new(report, [("1.0", 0_u64)], 0);
-        let shown = Activity::unavailable("no leader").show(&reply).into_string();
+        let report = FleetReport {
+            release_ages: orama_protocol::age::ReleaseAge::of_fleet([("1.0", 0)], 0),
+            ..report
+        };
+        let shown = Activity::unavailable("no leader").show(&report).into_string();
         assert_eq!(shown.matches("Unavailable: no leader").count(), 4, "{shown}");
     }
 

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use orama_config::settings::Document;
 use orama_config::settings::deployments::Version;
-use orama_protocol::age::ReportWithAges;
 use orama_protocol::alarms::AlarmPrefix;
+use orama_protocol::gateway::FleetReport;
 use orama_protocol::services::{Directory, Listing};
 use orama_protocol::statement::Body as _;
 
@@ -40,15 +40,15 @@ impl Applications {
     }
 
     /// `directory` is empty on an external gateway.
-    pub fn show(&self, reply: &ReportWithAges, directory: &Directory) -> Markup {
+    pub fn show(&self, report: &FleetReport, directory: &Directory) -> Html {
         let row = |name: &str, last: Option<&Version>| {
             html! {
                 tr {
                     th scope="row" { (name) }
-                    td data-name="VERSION" { span { (version(name, last, reply)) } }
-                    td data-name="INSTANCES" { (instances(name, directory.get(name), reply)) }
+                    td data-name="VERSION" { span { (version(name, last, report)) } }
+                    td data-name="INSTANCES" { (instances(name, directory.get(name), report)) }
                     td data-name="ADDRESS" { span { (address(name, directory.get(name))) } }
-                    td data-name="BACKUP" { (self.last_backup(name, reply)) }
+                    td data-name="BACKUP" { (self.last_backup(name, report)) }
                 }
             }
         };
@@ -66,15 +66,15 @@ impl Applications {
 
     /// Of several copies in use, the one with the oldest backup counts. If no node reports a copy, as after the loss
     /// of its home, the newest backup of any copy counts.
-    fn last_backup(&self, name: &str, reply: &ReportWithAges) -> Markup {
-        let in_use = reply.data_nodes.iter().filter(|copy| copy.service == name);
+    fn last_backup(&self, name: &str, report: &FleetReport) -> Html {
+        let in_use = report.data_nodes.iter().filter(|copy| copy.service == name);
         let is_own = |part: &str| {
             part.rsplit_once('_')
                 .is_some_and(|(service, node)| service == name && node.parse::<Ipv4Addr>().is_ok())
         };
         let newest = self.backup_times.iter().filter(|(part, _)| is_own(part)).map(|(_, at)| *at).max();
         match (in_use.map(|copy| copy.backed_up_at).min(), newest) {
-            (Some(Some(at)), _) | (None, Some(at)) => ago(&rfc3339(at), &reply.report.at),
+            (Some(Some(at)), _) | (None, Some(at)) => ago(&rfc3339(at), &report.at),
             (Some(None), _) => html! { span.bad { "none yet" } },
             (None, None) => html! { "-" },
         }
@@ -82,16 +82,16 @@ impl Applications {
 }
 
 /// The settings name the version that is to run. A node that has reverted it says so with an alarm.
-fn version(name: &str, last: Option<&Version>, reply: &ReportWithAges) -> Markup {
+fn version(name: &str, last: Option<&Version>, report: &FleetReport) -> Html {
     let reverted = AlarmPrefix::PROFILE.of(name);
-    let mut alarms = reply.report.nodes.iter().flat_map(|node| &node.alarms);
+    let mut alarms = report.nodes.iter().flat_map(|node| &node.alarms);
     let has_failed = alarms.any(|alarm| alarm.name == reverted.as_str());
     html! {
         @if let Some(last) = last {
             (last.number)
             @if !last.label.is_empty() { " (" (last.label) ")" }
             br;
-            small.faint { "deployed " (ago(&rfc3339(last.time), &reply.report.at)) }
+            small.faint { "deployed " (ago(&rfc3339(last.time), &report.at)) }
         } @else {
             "-"
         }
@@ -100,11 +100,11 @@ fn version(name: &str, last: Option<&Version>, reply: &ReportWithAges) -> Markup
 }
 
 /// A node that does not answer reports no instance, so the directory adds those that it should run.
-fn instances(name: &str, listing: Option<&Listing>, reply: &ReportWithAges) -> Markup {
+fn instances(name: &str, listing: Option<&Listing>, report: &FleetReport) -> Html {
     let addresses = listing.into_iter().flat_map(|listing| listing.nodes.iter().chain(&listing.others));
     let mut nodes: BTreeSet<String> = addresses.map(|address| orama_protocol::node_id(*address)).collect();
     let mut healthy = 0_usize;
-    for (node_id, services) in &reply.service_health {
+    for (node_id, services) in &report.service_health {
         if let Some(is_healthy) = services.get(name) {
             nodes.insert(node_id.clone());
             healthy += usize::from(*is_healthy);
@@ -116,7 +116,7 @@ fn instances(name: &str, listing: Option<&Listing>, reply: &ReportWithAges) -> M
 
 /// Its public names, or else its name in the mesh. What a service speaks inside its own TLS is unknown, so only
 /// the names of `[https]` become links.
-fn address(name: &str, listing: Option<&Listing>) -> Markup {
+fn address(name: &str, listing: Option<&Listing>) -> Html {
     match listing {
         Some(listing) if !listing.names.is_empty() => html! {
             @for (index, host) in listing.names.iter().enumerate() {
@@ -147,9 +147,9 @@ mod tests {
 
     const NOW: i64 = 1_800_000_000;
 
-    fn reply() -> ReportWithAges {
+    fn report() -> FleetReport {
         let report = serde_json::from_value(json!({ "at": rfc3339(NOW), "nodes": [] })).unwrap();
-        ReportWithAges::new(report, [("1.0", 0_u64)], 0)
+        FleetReport { release_ages: orama_protocol::age::ReleaseAge::of_fleet([("1.0", 0)], 0), ..report }
     }
 
     fn shop(label: &str) -> Applications {
@@ -159,28 +159,28 @@ mod tests {
 
     #[test]
     fn a_row_counts_an_unreachable_instance_and_keeps_a_label_as_text() {
-        let (mut reply, mut listing) = (reply(), Listing::default());
+        let (mut report, mut listing) = (report(), Listing::default());
         listing.nodes = vec![Ipv4Addr::new(10, 0, 0, 1), Ipv4Addr::new(10, 0, 0, 2)];
         (listing.names, listing.https_port) = (vec!["shop.example.com".to_owned()], Some(20_000));
-        reply.service_health.insert("node-10.0.0.1".to_owned(), [("shop".to_owned(), true)].into());
+        report.service_health.insert("node-10.0.0.1".to_owned(), [("shop".to_owned(), true)].into());
         let directory = Directory::from([("shop".to_owned(), listing)]);
-        let shown = shop("<b>`x`").show(&reply, &directory).into_string();
+        let shown = shop("<b>`x`").show(&report, &directory).into_string();
         for part in ["1 (&lt;b&gt;`x`)", "2h 5m ago", "1 of 2 healthy", r#"href="https://shop.example.com""#]
         {
             assert!(shown.contains(part), "{part}: {shown}");
         }
-        let shown = shop("").show(&reply, &Directory::new()).into_string();
+        let shown = shop("").show(&report, &Directory::new()).into_string();
         assert!(shown.contains("1 of 1 healthy") && shown.contains("shop.orama.internal"), "{shown}");
     }
 
     #[test]
     fn the_backup_of_a_former_copy_counts_only_if_no_copy_is_in_use() {
-        let (mut reply, mut shop) = (reply(), shop(""));
+        let (mut report, mut shop) = (report(), shop(""));
         shop.backup_times.insert("shop_db_10.0.0.1".to_owned(), NOW);
-        assert_eq!(shop.last_backup("shop", &reply).into_string(), "-");
+        assert_eq!(shop.last_backup("shop", &report).into_string(), "-");
         shop.backup_times.insert("shop_10.0.0.1".to_owned(), NOW - 7500);
-        assert!(shop.last_backup("shop", &reply).into_string().contains("2h 5m ago"));
-        reply.data_nodes.push(DataNode::new("shop".into(), "node-10.0.0.2".into()));
-        assert!(shop.last_backup("shop", &reply).into_string().contains("none yet"));
+        assert!(shop.last_backup("shop", &report).into_string().contains("2h 5m ago"));
+        report.data_nodes.push(DataNode::new("shop".into(), "node-10.0.0.2".into()));
+        assert!(shop.last_backup("shop", &report).into_string().contains("none yet"));
     }
 }

@@ -1,6 +1,7 @@
 //! HTML of one node: services, resources, guardians, update and logs.
 
-use maud::{Markup, html};
+use bytesize::ByteSize;
+use maud::{Html, html};
 use orama_protocol::agent::{ServiceStatus, Status};
 use orama_protocol::alarms::runbook_hint;
 use orama_protocol::fleet::{is_well, key, profile, row, span};
@@ -21,7 +22,7 @@ pub fn show(
     node: &NodeReport,
     details: &Details,
     query: &LogQuery,
-) -> Markup {
+) -> Html {
     let [name, state, ..] = row(node);
     let status = details.status.as_ref().ok();
     html! {
@@ -63,19 +64,19 @@ pub fn show(
     }
 }
 
-fn services(status: &Status, metrics: &Metrics) -> Markup {
+fn services(status: &Status, metrics: &Metrics) -> Html {
     let cells = |name: &str, service: &ServiceStatus| {
         let metric = |metric| metrics.of_service(metric, name);
         let limit =
-            metric("disk_limit_bytes").map(|limit| format!(" of {}", size(limit))).unwrap_or_default();
+            metric("disk_limit_bytes").map(|limit| format!(" of {}", ByteSize(limit))).unwrap_or_default();
         [
             Some(service.state.to_string()),
             Some(profile(&service.seccomp, service.revision.as_deref())),
             service.uptime_seconds.map(span),
             Some(service.restarts.to_string()),
-            metric("memory_bytes").map(size),
+            metric("memory_bytes").map(|bytes| ByteSize(bytes).to_string()),
             metric("cpu_seconds_total").map(span),
-            metric("disk_bytes").map(|used| size(used) + &limit),
+            metric("disk_bytes").map(|used| ByteSize(used).to_string() + &limit),
             [&service.reason, &service.message].into_iter().find(|text| !text.is_empty()).cloned().or_else(
                 || {
                     service
@@ -104,7 +105,7 @@ fn services(status: &Status, metrics: &Metrics) -> Markup {
     }
 }
 
-fn resources(status: &Status) -> Markup {
+fn resources(status: &Status) -> Html {
     html! {
         section {
             h2 { "Resources" }
@@ -116,7 +117,7 @@ fn resources(status: &Status) -> Markup {
                         meter max="100" high="75" optimum="0" value=(percent) aria-hidden="true" {} " " (percent) "% full"
                     } @else if status.is_locked() { "locked" } @else { "unknown" }
                 }
-                dt { "Agent memory" } dd { (size(status.agent.rss_bytes)) }
+                dt { "Agent memory" } dd { (ByteSize(status.agent.rss_bytes)) }
                 dt { "Secure Boot" } dd { @if status.secure_boot { "on" } @else { "off" } }
                 @for (name, value) in [("TPM", &status.tpm), ("Clock", &status.clock)] {
                     @if !value.is_empty() { dt { (name) } dd { (value) } }
@@ -126,7 +127,7 @@ fn resources(status: &Status) -> Markup {
     }
 }
 
-fn guardians(report: &FleetReport, node: &NodeReport, status: Option<&Status>) -> Markup {
+fn guardians(report: &FleetReport, node: &NodeReport, status: Option<&Status>) -> Html {
     let custody = status.and_then(|status| status.custody.as_ref());
     let unlock = status.filter(|status| status.is_locked()).and_then(|status| status.unlock.as_ref());
     let holder = |holder: &CustodyHolder| {
@@ -165,7 +166,7 @@ fn guardians(report: &FleetReport, node: &NodeReport, status: Option<&Status>) -
     }
 }
 
-fn update(node: &NodeReport) -> Markup {
+fn update(node: &NodeReport) -> Html {
     html! {
         section {
             h2 { "Update" }
@@ -183,7 +184,7 @@ fn update(node: &NodeReport) -> Markup {
     }
 }
 
-fn log_filter(status: Option<&Status>, query: &LogQuery) -> Markup {
+fn log_filter(status: Option<&Status>, query: &LogQuery) -> Html {
     let services = status.into_iter().flat_map(|status| status.services.keys().map(String::as_str));
     html! {
         form #filter role="search" {
@@ -201,7 +202,7 @@ fn log_filter(status: Option<&Status>, query: &LogQuery) -> Markup {
     }
 }
 
-fn log(excerpt: &LogExcerpt) -> Markup {
+fn log(excerpt: &LogExcerpt) -> Html {
     html! {
         p.bad { @if let Some(error) = &excerpt.error { (error) } }
         p.faint {
@@ -212,9 +213,4 @@ fn log(excerpt: &LogExcerpt) -> Markup {
         }
         .card.log tabindex="0" role="log" aria-live="off" aria-label="Log lines" hidden[excerpt.text.is_empty()] { pre { (excerpt.text) } }
     }
-}
-
-fn size(bytes: u64) -> String {
-    let (unit, shift) = if bytes < 1 << 30 { ("MiB", 20) } else { ("GiB", 30) };
-    format!("{:.1} {unit}", bytes as f64 / f64::from(1 << shift))
 }

@@ -1,8 +1,7 @@
 //! HTML of the fleet overview and of the forms. maud escapes all text from nodes and callers.
 //! The script refreshes the elements marked `data-live`; each page has a fixed number of them.
 
-use maud::{DOCTYPE, Markup, html};
-use orama_protocol::age::ReportWithAges;
+use maud::{DOCTYPE, Html, html};
 use orama_protocol::alarms::runbook_hint;
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::errors::ErrorCode;
@@ -16,7 +15,7 @@ use orama_protocol::update::UpdateState;
 use crate::registry::Operator;
 
 /// `cluster` is `None` for callers who are not signed in.
-pub fn frame(cluster: Option<&ClusterInfo>, content: Markup) -> Markup {
+pub fn frame(cluster: Option<&ClusterInfo>, content: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -41,7 +40,7 @@ pub fn frame(cluster: Option<&ClusterInfo>, content: Markup) -> Markup {
     }
 }
 
-pub fn sign_in(problem: &str) -> Markup {
+pub fn sign_in(problem: &str) -> Html {
     html! {
         h1 { "Sign in" }
         p.bad role="alert" { (problem) }
@@ -54,7 +53,7 @@ pub fn sign_in(problem: &str) -> Markup {
     }
 }
 
-pub fn failure(message: &str, code: ErrorCode) -> Markup {
+pub fn failure(message: &str, code: ErrorCode) -> Html {
     html! {
         h1.bad { "The request failed" }
         p #problem { (with_code(message)) }
@@ -63,20 +62,20 @@ pub fn failure(message: &str, code: ErrorCode) -> Markup {
     }
 }
 
-pub fn home(operator: &Operator, reply: &ReportWithAges, filter: &str, activity: &Markup) -> Markup {
+pub fn home(operator: &Operator, report: &FleetReport, filter: &str, activity: &Html) -> Html {
     html! {
-        div data-live { (summary(operator, reply)) }
+        div data-live { (summary(operator, report)) }
         form #filter role="search" {
             label { "Filter nodes" input name="q" type="search" value=(filter) placeholder="Name, address, label or state"; }
             noscript { button { "Apply" } }
         }
-        div data-live { (table(&reply.report, filter)) }
+        div data-live { (table(report, filter)) }
         div data-live { (activity) }
         (footer(operator))
     }
 }
 
-pub fn footer(operator: &Operator) -> Markup {
+pub fn footer(operator: &Operator) -> Html {
     html! {
         noscript { p { "Without JavaScript this page does not update itself: reload it." } }
         form method="post" action="/page/sign-out" {
@@ -85,16 +84,15 @@ pub fn footer(operator: &Operator) -> Markup {
     }
 }
 
-pub fn summary(operator: &Operator, reply: &ReportWithAges) -> Markup {
-    let report = &reply.report;
+pub fn summary(operator: &Operator, report: &FleetReport) -> Html {
     let mut problems = troubles::of(report);
     let is_calm = problems.is_empty();
     problems.retain(|(kind, _)| !kind.is_alarm());
     html! {
         h1.good[is_calm].bad[!is_calm] { (with_code(&verdict(report))) }
         @if let Some(sites) = orama_protocol::sites::verdict(&report.sites) { p.faint { (sites) } }
-        @for data in &reply.data_nodes { p.faint { (data.line()) } }
-        @for age in &reply.release_ages { p.card[age.old].faint[!age.old] { (age.line()) } }
+        @for data in &report.data_nodes { p.faint { (data.line()) } }
+        @for age in &report.release_ages { p.card[age.old].faint[!age.old] { (age.line()) } }
         section aria-label="Needs attention" {
             @for each in &report.alarms { (alarm(operator, each)) }
             @for need in troubles::needs_in(report, &problems) { p.card { strong { (need.what) } br; (with_code(&need.next)) } }
@@ -103,7 +101,7 @@ pub fn summary(operator: &Operator, reply: &ReportWithAges) -> Markup {
     }
 }
 
-pub fn table(report: &FleetReport, filter: &str) -> Markup {
+pub fn table(report: &FleetReport, filter: &str) -> Html {
     let shown: Vec<_> = nodes(report).filter(|node| matches(node, filter)).collect();
     let all = nodes(report).count();
     let columns = [&[COLUMNS[0], "ADDRESS"][..], &COLUMNS[1..], &["UPDATE", "LAST SEEN"]].concat();
@@ -136,7 +134,7 @@ fn matches(node: &NodeReport, filter: &str) -> bool {
     filter.to_lowercase().split_whitespace().all(is_found)
 }
 
-pub fn alarm(operator: &Operator, alarm: &Alarm) -> Markup {
+pub fn alarm(operator: &Operator, alarm: &Alarm) -> Html {
     html! {
         .card.alarm {
             p { strong { "Alarm: " } (with_code(&alarm.text)) br; (runbook_hint(alarm.kind.as_str())) }
@@ -153,7 +151,7 @@ pub fn alarm(operator: &Operator, alarm: &Alarm) -> Markup {
     }
 }
 
-fn line(node: &NodeReport, now: &str) -> Markup {
+fn line(node: &NodeReport, now: &str) -> Html {
     let [name, cells @ ..] = row(node);
     let update = node.os_update.as_ref().filter(|update| update.state != UpdateState::Idle);
     html! {
@@ -170,7 +168,7 @@ fn line(node: &NodeReport, now: &str) -> Markup {
     }
 }
 
-pub fn last_seen(node: &NodeReport, now: &str) -> Markup {
+pub fn last_seen(node: &NodeReport, now: &str) -> Html {
     match &node.last_seen {
         _ if node.reachable => html! { "now" },
         Some(seen) => ago(seen, now),
@@ -179,7 +177,7 @@ pub fn last_seen(node: &NodeReport, now: &str) -> Markup {
 }
 
 /// Shows how long ago an RFC 3339 time was. `now` is the gateway's time, as the browser's clock may be wrong.
-pub fn ago(then: &str, now: &str) -> Markup {
+pub fn ago(then: &str, now: &str) -> Html {
     let seconds = |time: &str| time.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_second);
     match seconds(now).zip(seconds(then)).map(|(now, then)| u64::try_from(now - then).unwrap_or(0)) {
         Some(age) => html! { time datetime=(then) title=(then) { (span(age)) " ago" } },
@@ -187,7 +185,7 @@ pub fn ago(then: &str, now: &str) -> Markup {
     }
 }
 
-pub fn revoke(node_id: &str, cluster: &str, statement: Option<String>) -> Markup {
+pub fn revoke(node_id: &str, cluster: &str, statement: Option<String>) -> Html {
     html! {
         h1 { "Revoke " (node_id) " from " (cluster) "?" }
         p { "Its key shares are deleted and every peer drops it. Afterwards only a recovery key can unlock its data." }
@@ -204,7 +202,7 @@ pub fn revoke(node_id: &str, cluster: &str, statement: Option<String>) -> Markup
     }
 }
 
-pub fn decision(Decision { status, node_id, guardians }: &Decision, unreachable: &[LeaveWait]) -> Markup {
+pub fn decision(Decision { status, node_id, guardians }: &Decision, unreachable: &[LeaveWait]) -> Html {
     html! {
         h1 { (node_id) " is " (status) }
         ul { @for guardian in guardians { li.bad[!guardian.done] { (guardian.node_id) ": " (guardian.answer) } } }
@@ -214,7 +212,7 @@ pub fn decision(Decision { status, node_id, guardians }: &Decision, unreachable:
 }
 
 /// Text in backticks is a command.
-pub fn with_code(text: &str) -> Markup {
+pub fn with_code(text: &str) -> Html {
     html! { @for (index, part) in text.split('`').enumerate() { @if index % 2 == 1 { code { (part) } } @else { (part) } } }
 }
 

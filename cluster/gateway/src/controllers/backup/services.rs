@@ -14,7 +14,6 @@ use orama_policy::Common;
 use orama_protocol::Redacted;
 use orama_protocol::agent::Status;
 use orama_protocol::backup::{Declared, FILES_FORMAT, REGISTRY_PART, split_part};
-use orama_protocol::trials::StatusWithTrials;
 
 pub(crate) use self::homes::Home;
 use crate::clients::agents::Agents;
@@ -88,16 +87,16 @@ impl Services {
         let (mut nodes, secret, common, (settings, workers)) = registry.store(read).await?;
         nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
         let ask = async |node: &Node| {
-            let mut reply = status::agent_with_trials(agents, node, STATUS_LIMIT).await.ok()?;
+            let mut reply = status::agent(agents, node, STATUS_LIMIT).await.ok()?;
             // A node is sent the password of each service that it reports, and the data of a restore.
-            reply.status.services.retain(|name, _| may_run(&settings, &workers, &node.node_id, name));
+            reply.services.retain(|name, _| may_run(&settings, &workers, &node.node_id, name));
             Some(reply)
         };
-        let answers: Vec<Option<StatusWithTrials>> = join_all(nodes.iter().map(ask)).await;
+        let answers: Vec<Option<Status>> = join_all(nodes.iter().map(ask)).await;
         let answers = Vec::from_iter(nodes.iter().zip(answers.iter().map(Option::as_ref)));
         let homes = homes::find((&settings, &workers), &answers);
         let statuses: Vec<(Ipv4Addr, &Status)> =
-            answers.iter().filter_map(|(node, answer)| Some((node.wg_ip, &(*answer)?.status))).collect();
+            answers.iter().filter_map(|(node, answer)| Some((node.wg_ip, (*answer)?))).collect();
         let secrets = Common::new(secret.expose(), Vec::new());
 
         let answered = |node: &Node| statuses.iter().any(|(address, _)| *address == node.wg_ip);

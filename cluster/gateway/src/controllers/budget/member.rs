@@ -2,7 +2,7 @@
 
 use orama_protocol::agent::Status;
 use orama_protocol::states::NodePhase;
-use orama_protocol::trials::{StatusWithTrials, Trial};
+use orama_protocol::trials::Trial;
 
 use super::lease::{Disruption, Progress};
 use crate::clients::status;
@@ -12,7 +12,7 @@ pub enum Look {
     Unreachable,
     /// A host whose guardian accepts connections.
     Host,
-    Node(Box<StatusWithTrials>),
+    Node(Box<Status>),
 }
 
 /// An outage of a member's service that has been announced.
@@ -35,7 +35,7 @@ pub struct Member {
 
 impl Member {
     pub fn status(&self) -> Option<&Status> {
-        if let Some(Look::Node(reply)) = &self.look { Some(&reply.status) } else { None }
+        if let Some(Look::Node(reply)) = &self.look { Some(reply) } else { None }
     }
 
     /// Nodes take turns for these among themselves, without a lease.
@@ -69,7 +69,7 @@ impl Member {
         match &self.look {
             None | Some(Look::Unreachable) => false,
             Some(Look::Host) => true,
-            Some(Look::Node(reply)) => status::own_guardian(&reply.status) != Some(false),
+            Some(Look::Node(reply)) => status::own_guardian(reply) != Some(false),
         }
     }
 }

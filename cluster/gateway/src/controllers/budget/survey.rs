@@ -272,7 +272,7 @@ impl Survey {
         now: i64,
     ) -> Self {
         let mut survey = Self::read(registry).unwrap();
-        let look = |status| Look::Node(orama_protocol::trials::StatusWithTrials::new(status, vec![]).into());
+        let look = |status| Look::Node(Box::new(status));
         survey.see(statuses.map(|(node_id, status)| (node_id, look(status))).collect(), now);
         survey
     }

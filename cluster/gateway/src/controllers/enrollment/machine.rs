@@ -114,7 +114,9 @@ fn said(phase: Phase, message: NodeMessage) -> (Phase, Vec<Action>) {
                 )
             }
         }
-        (Phase::Offered, NodeMessage::Refused { reason }) => (Phase::Waiting, vec![Action::Refused(reason)]),
+        (Phase::Offered, NodeMessage::Refused { reason, .. }) => {
+            (Phase::Waiting, vec![Action::Refused(reason)])
+        }
         (Phase::Provisioning, NodeMessage::Progress { step }) => (phase, vec![Action::Step(step)]),
         (Phase::Provisioning, NodeMessage::Recovery { answer }) => {
             (phase, vec![Action::KeepRecovery(answer)])
@@ -238,7 +240,10 @@ mod tests {
     #[test]
     fn the_ways_out() {
         let reason = || "r".to_owned();
-        let refused = then(to_offered(), Event::Said(NodeMessage::Refused { reason: reason() }));
+        let refused = then(
+            to_offered(),
+            Event::Said(NodeMessage::Refused { reason: reason(), error_code: String::new() }),
+        );
         assert_eq!(run(refused), (Phase::Waiting, vec!["refused"]));
         let failed = then(to_provisioning(), Event::Said(NodeMessage::Failed { reason: reason() }));
         assert_eq!(run(failed), (Phase::Greeting, vec!["failed"]));
@@ -266,7 +271,7 @@ mod tests {
         match number {
             0 => Event::Said(hello("ABCD2345", 1)),
             1 => Event::Said(accepted()),
-            2 => Event::Said(NodeMessage::Refused { reason: "r".into() }),
+            2 => Event::Said(NodeMessage::Refused { reason: "r".into(), error_code: String::new() }),
             3 => Event::Said(NodeMessage::Progress { step: "s".into() }),
             4 => Event::Said(NodeMessage::Provisioned),
             5 => Event::Said(NodeMessage::Failed { reason: "r".into() }),

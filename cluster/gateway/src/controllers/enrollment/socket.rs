@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actix_ws::{AggregatedMessage, CloseCode, CloseReason, MessageStream, Session};
-use orama_protocol::enroll::{GatewayMessage, NodeFrame};
+use orama_protocol::enroll::{GatewayMessage, NodeMessage};
 use orama_protocol::invite::SealedRecovery;
 use orama_protocol::recovery::RECOVERY_ANSWER_LIMIT_BYTES;
 use orama_wallet::invite::InviteSignature;
@@ -156,12 +156,12 @@ impl Conversation {
 
     async fn message(&mut self, message: AggregatedMessage) -> Result<(), (CloseCode, Ending)> {
         match message {
-            AggregatedMessage::Text(text) => match serde_json::from_str::<NodeFrame>(&text) {
+            AggregatedMessage::Text(text) => match serde_json::from_str::<NodeMessage>(&text) {
                 Ok(frame) => {
                     if let Some(code) = frame.refusal() {
                         self.seat.note_refusal(code);
                     }
-                    self.advance(Event::Said(frame.message)).await
+                    self.advance(Event::Said(frame)).await
                 }
                 Err(_) => Err((CloseCode::Invalid, "malformed message")),
             },

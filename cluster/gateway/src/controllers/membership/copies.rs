@@ -11,9 +11,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use orama_backup::pins::{FORMAT, Pin};
 use orama_config::settings::{Document, Settings};
+use orama_protocol::agent::Status;
 use orama_protocol::statement::Body as _;
 use orama_protocol::states::NodePhase;
-use orama_protocol::trials::StatusWithTrials;
 
 use super::losses::Kind;
 use super::own_data::{self, Loss};
@@ -33,14 +33,14 @@ const PINS_MAX: usize = 2_000_000;
 /// The enrolled nodes, and the status of each that answered.
 struct Survey {
     nodes: Vec<Node>,
-    statuses: Vec<Option<StatusWithTrials>>,
+    statuses: Vec<Option<Status>>,
     leaving: BTreeMap<String, Leaving>,
     /// The sequence number that the settings had before the nodes were asked.
     sequence: u64,
 }
 
 impl Survey {
-    fn status_of(&self, node: &Node) -> Option<&StatusWithTrials> {
+    fn status_of(&self, node: &Node) -> Option<&Status> {
         let mut answers = self.nodes.iter().zip(&self.statuses);
         answers.find(|(other, _)| other.node_id == node.node_id)?.1.as_ref()
     }
@@ -69,11 +69,11 @@ impl Membership {
     /// itself, so its last answer counts from then on.
     async fn own_data_of(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
         if let Some(own) = survey.status_of(node).filter(|own| own_data::knows_its_data(own)) {
-            let (fork, data) = (own_data::fork(&own.status), own_data::lost_with(&node.node_id, own));
-            self.note_fork(node, &own.status).await?;
+            let (fork, data) = (own_data::fork(own), own_data::lost_with(&node.node_id, own));
+            self.note_fork(node, own).await?;
             self.note_loss(node, Kind::OwnData, data.clone()).await?;
             self.note_answer(node, survey.sequence).await?;
-            if own.status.phase != NodePhase::Running {
+            if own.phase != NodePhase::Running {
                 return self.reported_loss(node).await;
             }
             // Another leader may have stored a fork that this one never saw.
@@ -127,7 +127,7 @@ impl Membership {
         let (settings, workers) = self.placement().await?;
         let members = survey.nodes.iter().zip(&survey.statuses).map(|(other, status)| last_vote::Member {
             node_id: &other.node_id,
-            status: status.as_ref().map(|it| &it.status),
+            status: status.as_ref(),
             replicas: status.as_ref().map_or(&[], |it| &it.replicas),
             is_leaving: survey.leaving.contains_key(&other.node_id),
             is_worker: workers.contains(&other.node_id),
@@ -177,8 +177,7 @@ impl Membership {
 
     async fn survey(self: &Arc<Self>, agents: &Agents, node: &Node) -> Result<Option<Survey>, SqlError> {
         let Some(survey) = self.empty_survey(node).await? else { return Ok(None) };
-        let statuses =
-            join_all(survey.nodes.iter().map(|it| status::agent_with_trials(agents, it, PATIENCE))).await;
+        let statuses = join_all(survey.nodes.iter().map(|it| status::agent(agents, it, PATIENCE))).await;
         Ok(Some(Survey { statuses: statuses.into_iter().map(Result::ok).collect(), ..survey }))
     }
 
@@ -216,7 +215,7 @@ impl Membership {
         let (settings, workers) = self.placement().await?;
         let runs = |node: &Node, name: &str| may_run(&settings, &workers, &node.node_id, name);
         let declared = nodes.iter().zip(&statuses).find_map(|(other, status)| {
-            let mut services = status.as_ref()?.status.services.iter().filter(|(name, _)| runs(other, name));
+            let mut services = status.as_ref()?.services.iter().filter(|(name, _)| runs(other, name));
             services.find_map(|(name, service)| {
                 let backup = service.backup.as_ref().filter(|it| it.format == FORMAT)?;
                 Some((name, backup.port, backup.content_port?))

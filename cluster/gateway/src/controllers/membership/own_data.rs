@@ -9,7 +9,6 @@ use orama_protocol::alarms::AlarmPrefix;
 use orama_protocol::backup::FILES_FORMAT;
 use orama_protocol::service_data::OwnData;
 use orama_protocol::states::NodePhase;
-use orama_protocol::trials::StatusWithTrials;
 use serde::{Deserialize, Serialize};
 
 use crate::clients::status;
@@ -32,12 +31,12 @@ impl std::fmt::Display for Loss {
 }
 
 /// A node says nothing of its data while its volume is closed, and one of an earlier release lists only its services.
-pub(super) fn knows_its_data(own: &StatusWithTrials) -> bool {
-    !own.status.is_locked() && (own.own_data.is_some() || own.status.phase == NodePhase::Running)
+pub(super) fn knows_its_data(own: &Status) -> bool {
+    !own.is_locked() && (own.own_data.is_some() || own.phase == NodePhase::Running)
 }
 
 /// Returns a loss if none of the `others` can name the services whose data a locked or unreachable node may have.
-pub(super) fn without_witness(others: &[&StatusWithTrials]) -> Option<Loss> {
+pub(super) fn without_witness(others: &[&Status]) -> Option<Loss> {
     (!others.iter().any(|other| knows_its_data(other))).then(|| Loss {
         what: "may have data, and is locked or unreachable, as is every other node".into(),
         next: format!("{IF_ERASED}{BRING_BACK}"),
@@ -45,7 +44,7 @@ pub(super) fn without_witness(others: &[&StatusWithTrials]) -> Option<Loss> {
 }
 
 /// What may be lost with a node that is locked or unreachable, according to the `others`.
-pub(super) fn in_doubt(node_id: &str, others: &[&StatusWithTrials]) -> Option<Loss> {
+pub(super) fn in_doubt(node_id: &str, others: &[&Status]) -> Option<Loss> {
     let served = others.iter().find_map(|other| served_by(other, node_id).next());
     let any = || others.iter().find_map(|other| other.own_data.as_ref()?.keys().next());
     let what = match served {
@@ -66,7 +65,7 @@ pub(super) fn fork(own: &Status) -> Option<Loss> {
 }
 
 /// The data of a service that erasing the node with this status would destroy.
-pub(super) fn lost_with(node_id: &str, own: &StatusWithTrials) -> Option<Loss> {
+pub(super) fn lost_with(node_id: &str, own: &Status) -> Option<Loss> {
     let what = |name: &str| format!("has data of {name} that no other node has");
     let has_copy = |name: &&String| own.own_data.iter().any(|services| services[*name].has_copy);
     if let Some(name) = served_by(own, node_id).find(has_copy).map(|name| printable(name)) {
@@ -76,7 +75,7 @@ pub(super) fn lost_with(node_id: &str, own: &StatusWithTrials) -> Option<Loss> {
     let name = match &own.own_data {
         Some(services) => services.iter().find(|(_, data)| data.has_copy)?.0,
         // An older agent reports only the services that it runs.
-        None => own.status.services.iter().find_map(|(name, service)| {
+        None => own.services.iter().find_map(|(name, service)| {
             let is_files = service.backup.as_ref()?.format == FILES_FORMAT;
             (is_files && service.voters.is_empty()).then_some(name)
         })?,
@@ -99,7 +98,7 @@ pub(super) fn refused() -> Loss {
 /// since then place a service on it. Unless the node is locked, it may have carried out its leave command.
 pub(super) fn gained_since_answer(
     node_id: &str,
-    others: &[&StatusWithTrials],
+    others: &[&Status],
     was_placed: impl Fn(&str) -> bool,
     is_locked: bool,
 ) -> Option<Loss> {
@@ -135,14 +134,14 @@ pub(super) fn unfinished_move(node: &Node, settings: &Document) -> Option<Loss> 
 pub(super) fn new_home(
     node: &Node,
     settings: &Document,
-    statuses: &[&StatusWithTrials],
+    statuses: &[&Status],
     may_run: impl Fn(&str) -> bool,
 ) -> Option<Loss> {
     let declared = settings.declarations().unwrap_or_default();
     // A record outlasts the data of a service whose profile has changed, so a service of which no data is reported
     // counts only if it has just been added.
     let is_new = |service: &str| {
-        let is_unknown = statuses.iter().all(|it| !it.status.services.contains_key(service));
+        let is_unknown = statuses.iter().all(|it| !it.services.contains_key(service));
         declared.contains_key(service) && may_run(service) && is_unknown
     };
     let is_behind = |service: &str, home: &Home| {
@@ -159,7 +158,7 @@ pub(super) fn new_home(
 }
 
 /// The services whose home this node is, or whose connections go to its copy, according to `status`.
-pub fn served_by<'a>(status: &'a StatusWithTrials, node_id: &'a str) -> impl Iterator<Item = &'a String> {
+pub fn served_by<'a>(status: &'a Status, node_id: &'a str) -> impl Iterator<Item = &'a String> {
     let is_here = move |data: &OwnData| {
         let home = data.home.as_ref().filter(|_| !data.is_home_gone);
         home.into_iter().chain(&data.served_by).any(|id| id == node_id)

@@ -11,7 +11,6 @@ use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList, REVISION_SKEW_SEC
 use orama_protocol::roles::Roles;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, Body as _};
 use orama_protocol::states::NodePhase;
-use orama_protocol::trials::StatusWithTrials;
 
 use super::book::Outcome;
 use super::list;
@@ -41,26 +40,25 @@ pub async fn visit(
     list: Result<PeerList, list::TooMany>,
     whereabouts: &Whereabouts,
     repeat: bool,
-) -> (Outcome, Option<StatusWithTrials>) {
-    let answer = match status::with_unusual_peers(agents, node, VISIT_LIMIT).await {
-        Ok(answer) => answer,
+) -> (Outcome, Option<Status>) {
+    let status = match status::with_unusual_peers(agents, node, VISIT_LIMIT).await {
+        Ok(status) => status,
         Err(why) => return (Outcome::Failed(why), None),
     };
-    let status = &answer.status;
     if node.confirmed_at.is_none() {
-        return (Outcome::Settled, Some(answer));
+        return (Outcome::Settled, Some(status));
     }
     if let Some(interface) = &status.wireguard {
         redirect(agents, node, whereabouts.missing_in(interface)).await;
     }
     let outcome = match list {
-        _ if is_locked(status) => Outcome::Locked,
+        _ if is_locked(&status) => Outcome::Locked,
         Ok(list) if list.revision == status.peers_revision && !repeat => Outcome::Settled,
         Ok(list) => {
             if status.peers_revision == 0
                 && let Err(why) = send_statements(registry, agents, node).await
             {
-                return (Outcome::Failed(format!("cannot send the settings: {why}")), Some(answer));
+                return (Outcome::Failed(format!("cannot send the settings: {why}")), Some(status));
             }
             let is_forged =
                 status.peers_revision > list.revision.max(now().unsigned_abs() + REVISION_SKEW_SECONDS);
@@ -73,7 +71,7 @@ pub async fn visit(
         }
         Err(error) => Outcome::Failed(error.to_string()),
     };
-    (outcome, Some(answer))
+    (outcome, Some(status))
 }
 
 /// Prepares a node for a list that a command sends between visits, which may be its first. A failure does not hold

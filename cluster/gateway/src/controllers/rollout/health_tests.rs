@@ -76,7 +76,7 @@ impl Cluster {
         let polls = (0..seconds / 15).map(|_| {
             self.now += 15;
             for (number, node) in self.nodes.iter().enumerate() {
-                let status: Option<StatusWithTrials> = serde_json::from_value(node.clone()).unwrap();
+                let status: Option<Status> = serde_json::from_value(node.clone()).unwrap();
                 self.sights.see_status(&format!("n{number}"), status.as_ref(), self.now);
             }
             decide(&self.registry, &self.sights, &rules, self.now).unwrap()

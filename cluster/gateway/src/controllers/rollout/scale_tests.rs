@@ -30,7 +30,7 @@ fn site(number: usize) -> String {
 struct Fleet {
     registry: Registry,
     rules: Rules,
-    statuses: Vec<StatusWithTrials>,
+    statuses: Vec<Status>,
     /// The three nodes of each pin.
     pins: Vec<[usize; 3]>,
     committees: Vec<BTreeSet<Ipv4Addr>>,
@@ -100,7 +100,7 @@ impl Fleet {
             pins.entry(id(number)).or_default().get_or_insert_default().push(pin);
         }
         let spread = Spread::read(&self.registry, &sights.runs, pins).unwrap();
-        let statuses = (0..NODES).filter_map(|number| Some((id(number), status(number)?.status.clone())));
+        let statuses = (0..NODES).filter_map(|number| Some((id(number), status(number)?.clone())));
         let mut survey = Survey::of_statuses(&self.registry, statuses, self.now);
         let (taken, _) = take(&self.registry, plan, revision, (&mut survey, spread), self.now).unwrap();
         taken.iter().map(|step| usize::from(step.node.wg_ip.octets()[3]) - 1).collect()
@@ -119,11 +119,11 @@ impl Fleet {
                 assert_eq!(self.step(&down), [0; 0], "a leader that takes over in the middle of a round");
             }
             self.now += ROUND_SECONDS;
-            for StatusWithTrials { status, .. } in &mut self.statuses {
+            for status in &mut self.statuses {
                 status.uptime_seconds += ROUND_SECONDS.unsigned_abs();
             }
             for number in &down {
-                let status = &mut self.statuses[*number].status;
+                let status = &mut self.statuses[*number];
                 (status.boot_id, status.uptime_seconds) = ("second".into(), 600);
                 status.version = if rolls_back(rounds.len()) { "1" } else { "2" }.into();
                 status.os_update = serde_json::from_str(r#"{"state":"idle"}"#).unwrap();
@@ -148,7 +148,7 @@ fn a_release_reaches_250_nodes_in_at_most_25_rounds() {
     let rounds = fleet.run(|_| false);
     println!("{} rounds: {rounds:?}", rounds.len());
     assert!(rounds.len() <= 25 && rounds.starts_with(&[1, 2, 3, 6]), "{rounds:?}");
-    assert!(fleet.statuses.iter().all(|reply| reply.status.version == "2"), "{rounds:?}");
+    assert!(fleet.statuses.iter().all(|reply| reply.version == "2"), "{rounds:?}");
 }
 
 #[test]

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use orama_config::settings::Settings;
+use orama_protocol::agent::Status;
 use orama_protocol::backup::REGISTRY_PART;
 use orama_protocol::service_data::OwnData;
-use orama_protocol::trials::StatusWithTrials;
 
 use super::{SERVICES_MAX, is_placed};
 use crate::node::Node;
@@ -26,7 +26,7 @@ pub(crate) struct Home {
 /// Leaves out the services that are turned off, and those that are known to declare no backup.
 pub fn find(
     (settings, workers): (&Settings, &BTreeSet<String>),
-    nodes: &[(&Node, Option<&StatusWithTrials>)],
+    nodes: &[(&Node, Option<&Status>)],
 ) -> BTreeMap<String, Home> {
     let statuses = || nodes.iter().filter_map(|(node, status)| Some((&node.node_id, (*status)?)));
     // A worker is believed only about its own services, and only if the control plane says nothing of them.
@@ -45,7 +45,7 @@ pub fn find(
         let home = data.home.as_ref()?;
         let is_off = settings.service_on(home, name).run == Some(false)
             && !nodes.iter().any(|(node, _)| is_placed(settings, workers, &node.node_id, name));
-        let listed = Vec::from_iter(statuses().filter_map(|(_, status)| status.status.services.get(name)));
+        let listed = Vec::from_iter(statuses().filter_map(|(_, status)| status.services.get(name)));
         if is_off || (!listed.is_empty() && listed.iter().all(|service| service.backup.is_none())) {
             return None;
         }
@@ -53,9 +53,9 @@ pub fn find(
         let obstacle = match found {
             None => Some("has left the cluster"),
             Some((_, None)) => Some("is unreachable"),
-            Some((_, Some(own))) if own.status.is_locked() => Some("is locked"),
+            Some((_, Some(own))) if own.is_locked() => Some("is locked"),
             Some((_, Some(own))) if is_held(own, name) => Some("does not start it"),
-            Some((_, Some(own))) => (!own.status.services.contains_key(name)).then_some("does not run it"),
+            Some((_, Some(own))) => (!own.services.contains_key(name)).then_some("does not run it"),
         };
         let address = found.map(|(node, _)| node.wg_ip);
         Some((name.clone(), Home { address, is_exclusive: data.runs_only_at_home, obstacle }))
@@ -64,7 +64,7 @@ pub fn find(
 }
 
 /// Whether the node doubts its copy, which may be empty or old and must not pass for the service's data.
-pub fn is_held(status: &StatusWithTrials, name: &str) -> bool {
+pub fn is_held(status: &Status, name: &str) -> bool {
     status.own_data.as_ref().and_then(|services| services.get(name)).is_some_and(|data| data.held.is_some())
 }
 
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    fn status(own_data: Value, backup: Option<Value>) -> Option<StatusWithTrials> {
+    fn status(own_data: Value, backup: Option<Value>) -> Option<Status> {
         let service = |backup| json!({ "db": { "state": "running", "healthy": true, "restarts": 0, "reason": "", "seccomp": "", "backup": backup } });
         let status = json!({ "node_id": "n", "version": "", "phase": "running", "reason": "", "healthy": true,
             "uptime_seconds": 1, "slot": "a", "alarms": [], "services": backup.map_or(json!({}), service), "update": "",
@@ -87,7 +87,7 @@ mod tests {
     fn the_home_is_needed_unless_the_service_is_off_or_has_no_backup() {
         let nodes = [2, 3].map(Node::example);
         let (home, files) = (&nodes[0].node_id, Some(json!({ "format": "files", "port": 0 })));
-        let obstacle = |settings: &str, statuses: [Option<StatusWithTrials>; 2]| {
+        let obstacle = |settings: &str, statuses: [Option<Status>; 2]| {
             let nodes = Vec::from_iter(nodes.iter().zip(statuses.iter().map(Option::as_ref)));
             find((&Settings::parse(settings).unwrap(), &BTreeSet::new()), &nodes)
                 .remove("db")
