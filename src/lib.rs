@@ -26,4 +26,5 @@ pub mod slots;
 mod test_disk;
 pub mod timings;
 mod trial;
+mod update_path;
 pub mod wiring;

@@ -39,7 +39,7 @@ use crate::platform::{Failure, Hardware, Network, Platform, Settings, System};
 use crate::ports::{PowerSwitch, Screen};
 use crate::settings::Esp;
 use crate::timings::Timings;
-use crate::{directory, names, roster, seed, shipping};
+use crate::{directory, names, roster, seed, shipping, trial, update_path};
 
 /// Where the data volume is mounted.
 pub const VOLUME_ROOT: &str = "/opt/orama/.orama";
@@ -76,6 +76,14 @@ pub async fn run_on(
     let system = platform.system()?;
     let running = (system.image.slot, system.root_hash.as_str());
     let (disk, config) = (platform.boot_disk(), &mut settings.config);
+    if let Some(disk) = disk
+        && trial::booted(&disk.esp, &system.root_hash).is_some()
+        && let Err(refusal) = update_path::check(disk, running)
+    {
+        // The boot loader has counted this try, and returns to the other slot after the last.
+        console.line(&refusal.to_string());
+        return Ok(End::Reboot);
+    }
     let seeds = seed::read(disk.map(|disk| disk.esp.as_path()), platform.block_devices(), &*console);
     let mut seeded = Seeded::default();
     (seeded.network, seeded.has_dhcp_beside) = (seeds.configure(config), seeds.has_dhcp_beside);

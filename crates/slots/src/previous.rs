@@ -39,12 +39,30 @@ pub fn read_file(
     running: (Slot, &str),
     path: &str,
 ) -> Result<Option<Vec<u8>>, PreviousError> {
+    look_up(disk, running, path, squashfs::read_file)
+}
+
+/// The names in a folder, with the same conditions as [`read_file`].
+pub fn list_folder(
+    disk: &BootDisk,
+    running: (Slot, &str),
+    path: &str,
+) -> Result<Option<Vec<String>>, PreviousError> {
+    look_up(disk, running, path, squashfs::list_folder)
+}
+
+fn look_up<T>(
+    disk: &BootDisk,
+    running: (Slot, &str),
+    path: &str,
+    parse: fn(squashfs::Read<'_>, &str) -> io::Result<T>,
+) -> Result<Option<T>, PreviousError> {
     let esp = File::open(&disk.esp).map_err(PreviousError::Open)?;
     let Some(root) = other_root(&esp, running.1)? else { return Ok(None) };
     let slot = running.0.standby();
     let partition = File::open(disk.rootfs(slot)).map_err(PreviousError::Open)?;
     let read = |buffer: &mut [u8], offset| read_verified(&partition, &root, buffer, offset);
-    let content = squashfs::read_file(&read, path);
+    let content = parse(&read, path);
     content.map(Some).map_err(|source| PreviousError::Read { path: path.into(), slot, source })
 }
 

@@ -4,7 +4,7 @@
 use std::io;
 
 /// Fills a buffer from an offset of the image.
-type Read<'a> = &'a dyn Fn(&mut [u8], u64) -> io::Result<()>;
+pub type Read<'a> = &'a dyn Fn(&mut [u8], u64) -> io::Result<()>;
 
 /// Largest file, and largest directory listing, bytes.
 const LIMIT_BYTES: u64 = 64 * 1024;
