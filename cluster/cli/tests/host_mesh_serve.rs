@@ -165,26 +165,16 @@ fn what_a_firewall_or_a_network_manager_removes_is_restored() {
 }
 
 #[test]
-fn the_routing_rules_of_earlier_releases_are_repaired_and_the_operators_are_kept() {
-    let after_a_crash =
-        ["4 lookup local", "1 iif lo goto 4", "2 iif orama0 goto 4", "3 to 10.0.0.0/24 blackhole"];
-    let cases: [(&[&str], bool); 5] = [
-        (&after_a_crash, true),
-        (&["0 lookup local"], true),
-        // systemd-networkd has already deleted them.
-        (&[], true),
-        (&["4 lookup local"], false),
-        (&["0 iif lo lookup local", "32765 lookup local"], false),
-    ];
-    for (instead_of_rule_0, is_ours) in cases {
+fn the_operators_routing_rules_are_kept() {
+    let cases: [&[&str]; 2] = [&["4 lookup local"], &["0 iif lo lookup local", "32765 lookup local"]];
+    for instead_of_rule_0 in cases {
         own_network();
         run("ip rule add priority 2 from 192.0.2.0/24 lookup 7");
-        let original = rules();
         run("ip rule delete priority 0");
         for rule in instead_of_rule_0 {
             run(&format!("ip rule add priority {rule}"));
         }
-        let expected = if is_ours { original } else { rules() };
+        let expected = rules();
         let folder = tempfile::tempdir().unwrap();
         let _server = ready(folder.path(), "oramatest3");
         assert_eq!(rules(), expected, "{instead_of_rule_0:?}");

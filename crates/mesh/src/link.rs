@@ -188,7 +188,7 @@ fn route_message(index: u32, network: Ipv4Net) -> RouteMessage {
 }
 
 /// Counts `errno` as success.
-pub(crate) fn ignoring(errno: i32, result: io::Result<Vec<RouteNetlinkMessage>>) -> io::Result<()> {
+fn ignoring(errno: i32, result: io::Result<Vec<RouteNetlinkMessage>>) -> io::Result<()> {
     match result {
         Err(error) if error.raw_os_error() == Some(errno) => Ok(()),
         other => other.map(drop),
@@ -196,7 +196,7 @@ pub(crate) fn ignoring(errno: i32, result: io::Result<Vec<RouteNetlinkMessage>>)
 }
 
 /// Sends one request and collects its answers up to the acknowledgement or the end of the dump.
-pub(crate) fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
+fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
     let mut packet = NetlinkMessage::from(message);
     let dump = flags & NLM_F_DUMP == NLM_F_DUMP;
     packet.header.flags = NLM_F_REQUEST | flags | if dump { 0 } else { NLM_F_ACK };

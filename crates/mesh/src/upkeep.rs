@@ -1,8 +1,6 @@
 //! Keeps the mesh intact on a host where other programs manage the network too. A firewall reload flushes our
 //! nftables table, and a network manager that matches every interface removes our addresses.
 
-mod old_rules;
-
 use std::io;
 use std::os::fd::AsFd;
 use std::sync::{Mutex, PoisonError};
@@ -23,12 +21,11 @@ pub struct Upkeep {
 }
 
 impl Upkeep {
-    /// Calls [`confine`], and removes the routing rules that earlier releases used for that.
+    /// Calls [`confine`], and begins to watch the table that it installs.
     pub fn start(interface: &str) -> io::Result<Self> {
         // The subscription comes first, so that no flush goes unnoticed.
         let watch = Watch::new(interface)?;
         confine(interface)?;
-        old_rules::repair()?;
         Ok(Self { interface: interface.to_owned(), watch })
     }
 
