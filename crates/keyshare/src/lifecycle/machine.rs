@@ -36,7 +36,7 @@ pub const RECORD_PAUSE: Duration = Duration::from_secs(5);
 
 /// The pause after a failed attempt, of which `failures` others went before: 2, 4, 8, … up to the longest.
 pub(super) fn attempt_pause(failures: u32) -> Duration {
-    Duration::from_secs(2).saturating_mul(1 << failures.min(16)).min(ATTEMPT_PAUSE_MAX)
+    orama_failure::pause(Duration::from_secs(2), ATTEMPT_PAUSE_MAX, failures)
 }
 
 /// What the caller shall do. Every one is answered by an event, except the last two.

@@ -42,7 +42,7 @@ impl Blame {
     /// When it gets another chance; `None` while it still has one.
     fn until(&self, longest: Duration) -> Option<Duration> {
         let further = self.count.checked_sub(BLAMED_MAX)?;
-        Some(self.last + BLAMED_FOR.saturating_mul(1 << further.min(16)).min(longest))
+        Some(self.last + orama_failure::pause(BLAMED_FOR, longest, further))
     }
 }
 

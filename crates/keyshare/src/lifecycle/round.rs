@@ -8,7 +8,7 @@ use super::custody::Guardian;
 /// How long the guardians of a new split have to take their shares, and as long again to give them back. It doubles with
 /// each of the first two failed attempts, since machines that were too slow will be so again.
 pub const ROUND_LIMIT: Duration = Duration::from_secs(60);
-const DOUBLINGS: u32 = 2;
+const ROUND_LIMIT_MAX: Duration = ROUND_LIMIT.saturating_mul(4);
 /// Pause before a guardian that did not answer is asked again within a round.
 pub const ASK_AGAIN: Duration = Duration::from_secs(2);
 
@@ -46,7 +46,8 @@ impl Round {
     /// Everybody counts as asked. `failures` attempts went before this one.
     pub fn new(guardians: BTreeSet<Guardian>, failures: u32, now: Duration) -> Self {
         let open = guardians.into_iter().map(|guardian| (guardian, None)).collect();
-        Self { open, unheard: BTreeSet::new(), until: now + ROUND_LIMIT * (1 << failures.min(DOUBLINGS)) }
+        let until = now + orama_failure::pause(ROUND_LIMIT, ROUND_LIMIT_MAX, failures);
+        Self { open, unheard: BTreeSet::new(), until }
     }
 
     /// Takes an answer. With `lenient`, a refusal after silence counts as good: a guardian that took a share and
