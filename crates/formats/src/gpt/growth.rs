@@ -84,7 +84,7 @@ pub fn plan(head: &[u8; HEAD_BYTES], disk_bytes: u64, partition: u32) -> Result<
     put(&mut header, FIRST_USABLE_AT, first_usable);
     put(&mut entries, entry_at + LAST_LBA_AT, new_end);
     put(&mut header, LAST_USABLE_AT, second_entries - 1);
-    header[ENTRIES_CRC_AT..HEADER_BYTES].copy_from_slice(&crc32(&entries).to_le_bytes());
+    header[ENTRIES_CRC_AT..HEADER_BYTES].copy_from_slice(&crc32fast::hash(&entries).to_le_bytes());
     // Entries are never written where a header points: the first copy moves to a spare place, and back.
     let spare = is_home.then_some((1, last, ENTRIES_LBA + entries_sectors));
     let mut writes = Vec::new();
@@ -126,7 +126,7 @@ fn checked_entries(head: &[u8; HEAD_BYTES], sector: usize) -> Result<&[u8], Tabl
         return Err(TableError::Layout("entries in another place, number or size"));
     }
     let entries = &head[at as usize * sector..][..ENTRIES_BYTES];
-    if header[ENTRIES_CRC_AT..HEADER_BYTES] != crc32(entries).to_le_bytes() {
+    if header[ENTRIES_CRC_AT..HEADER_BYTES] != crc32fast::hash(entries).to_le_bytes() {
         return Err(TableError::Broken("the checksum of the entries is wrong"));
     }
     if head[446 + 4] != 0xee || head[510..512] != [0x55, 0xaa] {
@@ -164,7 +164,7 @@ fn entry_of(entries: &[u8], partition: u32) -> Result<(usize, u64), TableError> 
 /// Sets a header's own checksum.
 fn seal(header: &mut [u8]) {
     header[CRC_AT..CRC_AT + 4].fill(0);
-    let crc = crc32(&header[..HEADER_BYTES]);
+    let crc = crc32fast::hash(&header[..HEADER_BYTES]);
     header[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_le_bytes());
 }
 
@@ -172,20 +172,9 @@ fn put(bytes: &mut [u8], at: usize, value: u64) {
     bytes[at..at + 8].copy_from_slice(&value.to_le_bytes());
 }
 
-/// CRC-32 of ISO 3309, reflected polynomial 0xedb88320. Bit by bit: it runs over 16 KiB, once a boot.
-fn crc32(bytes: &[u8]) -> u32 {
-    let step = |crc: u32, _| if crc & 1 == 1 { crc >> 1 ^ 0xedb8_8320 } else { crc >> 1 };
-    !bytes.iter().fold(!0, |crc, &byte| (0..8).fold(crc ^ u32::from(byte), step))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn crc_check_value() {
-        assert_eq!(crc32(b"123456789"), 0xcbf4_3926);
-    }
 
     #[test]
     fn what_is_no_table_is_refused() {
