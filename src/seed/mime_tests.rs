@@ -20,6 +20,8 @@ fn a_seed_is_found_among_the_parts() {
     let base64 = format!("Content-Transfer-Encoding: BASE64\n\n{}\n{}\n", &encoded[..8], &encoded[8..]);
     for text in [
         plain.clone(),
+        multipart("a", &["Content-Transfer-Encoding: quoted-printable\n\n[network]\nmtu =3D 14=\n00"]),
+        (0..4).fold(plain.clone(), |inner, depth| multipart(&format!("b{depth}"), &[&inner])),
         multipart("==1==", &[SCRIPT, &plain, "\n# nothing"]),
         multipart("a", &[&base64, "Content-Type: text/cloud-config\n\nusers: []"]).replace('\n', "\r\n"),
         format!("From nobody\n{}", multipart("a", &[SCRIPT, &multipart("ab", &[&plain])])),
