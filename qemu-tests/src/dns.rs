@@ -4,12 +4,14 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
 
+use hickory_proto::ProtoError;
+use hickory_proto::op::{Message, MessageType, OpCode, Query};
+use hickory_proto::rr::{Name, RData, RecordType};
+
 use crate::net::Namespace;
 
-/// RFC 1035: length of the fixed part of a message.
-const HEADER_BYTES: usize = 12;
-/// Type A, class IN.
-const QUESTION_TAIL: [u8; 4] = [0, 1, 0, 1];
+/// Each query has a socket of its own, so one id serves all.
+const ID: u16 = 0x4f52;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Over {
@@ -47,26 +49,21 @@ pub fn resolve(
     name: &str,
     limit: Duration,
 ) -> Result<Answer, DnsError> {
-    let question = question(name);
+    let failed = |source| DnsError::Exchange { server, over, name: name.to_owned(), source };
+    let question = question(name).map_err(std::io::Error::other).map_err(failed)?;
     let exchange = || match over {
         Over::Udp => ask_udp(server, &question, limit),
         Over::Tcp => ask_tcp(server, &question, limit),
     };
-    let failed = |source| DnsError::Exchange { server, over, name: name.to_owned(), source };
     let bytes = network.run(exchange).map_err(failed)?;
     parse(&bytes).ok_or_else(|| DnsError::Malformed { name: name.to_owned(), bytes })
 }
 
-fn question(name: &str) -> Vec<u8> {
-    // Id 0x4f52, recursion desired, one question.
-    let mut bytes = vec![0x4f, 0x52, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    for label in name.trim_end_matches('.').split('.') {
-        bytes.push(u8::try_from(label.len()).unwrap_or(0));
-        bytes.extend_from_slice(label.as_bytes());
-    }
-    bytes.push(0);
-    bytes.extend_from_slice(&QUESTION_TAIL);
-    bytes
+fn question(name: &str) -> Result<Vec<u8>, ProtoError> {
+    let mut query = Message::new(ID, MessageType::Query, OpCode::Query);
+    query.metadata.recursion_desired = true;
+    query.add_query(Query::query(Name::from_ascii(name)?, RecordType::A));
+    query.to_vec()
 }
 
 fn ask_udp(server: SocketAddr, question: &[u8], limit: Duration) -> std::io::Result<Vec<u8>> {
@@ -93,36 +90,15 @@ fn ask_tcp(server: SocketAddr, question: &[u8], limit: Duration) -> std::io::Res
 }
 
 fn parse(bytes: &[u8]) -> Option<Answer> {
-    let number = |at: usize| Some(u16::from_be_bytes([*bytes.get(at)?, *bytes.get(at + 1)?]));
-    if number(0)? != 0x4f52 || bytes.get(2)? & 0x80 == 0 {
+    let Message { metadata, answers, .. } = Message::from_vec(bytes).ok()?;
+    if metadata.id != ID || metadata.message_type != MessageType::Response {
         return None;
     }
-    let mut at = HEADER_BYTES;
-    for _ in 0..number(4)? {
-        at = after_name(bytes, at)? + QUESTION_TAIL.len();
-    }
-    let mut addresses = Vec::new();
-    for _ in 0..number(6)? {
-        at = after_name(bytes, at)?;
-        let (kind, length) = (number(at)?, usize::from(number(at + 8)?));
-        let data = bytes.get(at + 10..at + 10 + length)?;
-        if let (1, &[a, b, c, d]) = (kind, data) {
-            addresses.push(Ipv4Addr::new(a, b, c, d));
-        }
-        at += 10 + length;
-    }
-    Some(Answer { code: bytes.get(3)? & 0x0f, addresses })
-}
-
-/// A name ends with an empty label or with a pointer to an earlier one.
-fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
-    loop {
-        match *bytes.get(at)? {
-            0 => return Some(at + 1),
-            length if length >= 0xc0 => return Some(at + 2),
-            length => at += usize::from(length) + 1,
-        }
-    }
+    let addresses = answers.iter().filter_map(|record| match &record.data {
+        RData::A(address) => Some(address.0),
+        _ => None,
+    });
+    Some(Answer { code: metadata.response_code.low(), addresses: addresses.collect() })
 }
 
 #[cfg(test)]
@@ -131,13 +107,13 @@ mod tests {
 
     #[test]
     fn an_answer_is_taken_apart() {
-        let mut bytes = question("a.bc");
+        let mut bytes = question("a.bc").unwrap();
         bytes[2] |= 0x80;
         bytes[7] = 1;
         bytes.extend_from_slice(&[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 10, 0, 0, 9]);
         let answer = parse(&bytes).unwrap();
         assert_eq!(answer, Answer { code: 0, addresses: vec![Ipv4Addr::new(10, 0, 0, 9)] });
         assert_eq!(parse(&bytes[..bytes.len() - 1]), None);
-        assert_eq!(parse(&question("a.bc")), None, "a question is no answer");
+        assert_eq!(parse(&question("a.bc").unwrap()), None, "a question is no answer");
     }
 }
