@@ -5,11 +5,14 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use hickory_proto::ProtoError;
+use hickory_proto::op::{Header, Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::serialize::binary::BinDecodable as _;
 use tokio::net::UdpSocket;
 
 const TRIES: usize = 3;
 const TRY_LIMIT: Duration = Duration::from_secs(1);
-const HEADER_BYTES: usize = 12;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LookupError {
@@ -27,28 +30,29 @@ pub enum LookupError {
 pub async fn look_up(resolver: SocketAddr, name: &str) -> Result<(), LookupError> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
     socket.connect(resolver).await?;
-    let id = socket.local_addr()?.port().to_be_bytes();
-    // The header asks for recursion and announces one question.
-    let mut query = [&id[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
-    for label in name.split_terminator('.') {
-        let length = u8::try_from(label.len()).ok().filter(|length| (1..64).contains(length));
-        query.push(length.ok_or(LookupError::NoName)?);
-        query.extend(label.as_bytes());
-    }
-    // The question ends with the root label, type A and class IN.
-    query.extend([0, 0, 1, 0, 1]);
+    let id = socket.local_addr()?.port();
+    let query = encode_query(id, name).map_err(|_| LookupError::NoName)?;
     let mut response = [0; 512];
     for _ in 0..TRIES {
         socket.send(&query).await?;
         let Ok(length) = tokio::time::timeout(TRY_LIMIT, socket.recv(&mut response)).await else { continue };
-        if length? < HEADER_BYTES || response[..2] != id || response[2] & 0x80 == 0 {
+        // The header alone decides, so a truncated response counts too.
+        let Ok(Header { metadata, counts }) = Header::from_bytes(&response[..length?]) else { continue };
+        if metadata.id != id || metadata.message_type != MessageType::Response {
             continue;
         }
-        return match (response[3] & 0x0f, u16::from_be_bytes([response[6], response[7]])) {
-            (0, 1..) => Ok(()),
-            (0 | 3, _) => Err(LookupError::NoName),
-            (code, _) => Err(LookupError::Failed(code)),
+        return match metadata.response_code {
+            ResponseCode::NoError if counts.answers > 0 => Ok(()),
+            ResponseCode::NoError | ResponseCode::NXDomain => Err(LookupError::NoName),
+            code => Err(LookupError::Failed(code.low())),
         };
     }
     Err(LookupError::Timeout)
+}
+
+fn encode_query(id: u16, name: &str) -> Result<Vec<u8>, ProtoError> {
+    let mut query = Message::new(id, MessageType::Query, OpCode::Query);
+    query.metadata.recursion_desired = true;
+    query.add_query(Query::query(Name::from_ascii(name)?, RecordType::A));
+    query.to_vec()
 }
