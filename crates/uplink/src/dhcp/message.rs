@@ -259,6 +259,14 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_malformed_option_hides_no_later_one() {
+        // A host name that is not UTF-8 and an MTU of one byte come before an infinite lease time.
+        let frame = from_server(&[12, 1, 0xff, 26, 1, 5, 51, 4, 0xff, 0xff, 0xff, 0xff], &[]);
+        let reply = Reply::parse(&frame, MAC).unwrap();
+        assert_eq!((reply.mtu(), reply.seconds(option::LEASE_TIME)), (None, Some(u32::MAX)));
+    }
+
+    #[test]
     fn no_damage_to_a_frame_causes_a_panic() {
         let frame = from_server(&[52, 1, 3, 121, 8, 24, 198, 51, 100, 192, 0, 2, 1, 51, 4, 0, 0, 1, 0], &[]);
         let mut parsed = 0;
