@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 /// Waits of one cycle, seconds (deployment guide, "Normal Reboot").
-pub const CYCLE_SECONDS: [u64; 5] = [1, 2, 4, 8, 16];
+const CYCLE_SECONDS: [u64; 5] = [1, 2, 4, 8, 16];
 /// Largest part of a wait that jitter may add or take.
 pub const JITTER_MAX: f64 = 0.5;
 

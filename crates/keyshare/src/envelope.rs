@@ -16,7 +16,7 @@ use crate::threshold::{Threshold, ThresholdError};
 /// First byte of an envelope with the share in the clear: what nodes kept before there was a seal.
 const PLAIN_VERSION: u8 = 1;
 /// First byte of an envelope whose share is sealed to its owner. A change of the layout is a new number.
-pub const ENVELOPE_VERSION: u8 = 2;
+const ENVELOPE_VERSION: u8 = 2;
 /// Longest public part, bytes: version, volume, length and text of the node id, generation, x, k, n.
 const LABEL_MAX: usize = 1 + 16 + 1 + NODE_ID_LIMIT + 9 + 3;
 /// Longest encoding, bytes.

@@ -13,9 +13,7 @@ mod transitions;
 
 pub use committee::{Committee, Seat};
 pub use custody::{Custody, CustodyError, Guardian};
-pub use machine::{ATTEMPT_PAUSE_MAX, Action, Event, Lifecycle, RECORD_PAUSE, SWEEP_LIMIT, SWEEP_PAUSE};
-pub use members::{
-    BLAMED_MAX, BOOT_PATIENCE, DEAD_AFTER, GENESIS_GUARDIANS, Members, Presence, SPARE_GUARDIANS,
-};
+pub use machine::{Action, Event, Lifecycle, SWEEP_PAUSE};
+pub use members::{DEAD_AFTER, GENESIS_GUARDIANS, Members, Presence, SPARE_GUARDIANS};
 pub use note::{Failure, Note};
 pub use round::{ASK_AGAIN, Answer, ROUND_LIMIT};

@@ -3,7 +3,7 @@
 /// Longest text of a guardian that goes into a message, characters.
 pub const TEXT_LIMIT: usize = 200;
 /// Longest node id, bytes.
-pub const NODE_ID_LIMIT: usize = 64;
+pub(crate) const NODE_ID_LIMIT: usize = 64;
 
 /// What may be shown of a text that somebody else wrote: printable ASCII, everything else as `?`, cut at
 /// [`TEXT_LIMIT`]. A console interprets escape sequences and a reader is misled by invisible characters.

@@ -3,7 +3,7 @@
 /// Fewest shares that may ever be enough.
 pub const K_MIN: u8 = 3;
 /// Most guardians: a share's point is a nonzero byte.
-pub const GUARDIANS_MAX: usize = 255;
+pub(crate) const GUARDIANS_MAX: usize = 255;
 
 /// Why a number of guardians, or a pair of numbers read from outside, is no threshold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

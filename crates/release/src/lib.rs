@@ -22,11 +22,10 @@ pub use manifest::{
     FitError, MANIFEST_LIMIT_BYTES, Manifest, ManifestError, RecipeFile, Root, Uki, check_version,
 };
 pub use recipe::{
-    How, MakeError, PIECE_LIMIT_BYTES, Piece, RECIPE_LIMIT_BYTES, ReadAt, Recipe, RecipeError, Span, Step,
-    WINDOW_LIMIT_BYTES,
+    How, MakeError, PIECE_LIMIT_BYTES, Piece, ReadAt, Recipe, RecipeError, Span, Step, WINDOW_LIMIT_BYTES,
 };
 pub use track::{CHANNEL_KEY, DEFAULT_CHANNEL, FLAVOUR_KEY, check_channel, os_release_value};
-pub use trust::{SIGNERS_LIMIT, Trust, TrustError, Uncounted};
+pub use trust::{Trust, TrustError, Uncounted};
 
 /// A release is made and checked in parts of this size.
 pub const CHUNK_BYTES: usize = 1 << 20;

@@ -11,7 +11,7 @@ use crate::stream::Layout;
 use crate::{CHUNK_BYTES, Hash};
 
 /// Longest recipe as it is fetched, and expanded, bytes.
-pub const RECIPE_LIMIT_BYTES: usize = 1 << 20;
+pub(crate) const RECIPE_LIMIT_BYTES: usize = 1 << 20;
 const JSON_LIMIT_BYTES: usize = 4 << 20;
 /// Most chunks of a release: 2 GiB.
 pub(crate) const CHUNKS_LIMIT: usize = 2048;

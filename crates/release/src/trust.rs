@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::Hash;
 
 /// Most signers of a release, and most signatures that are looked at.
-pub const SIGNERS_LIMIT: usize = 16;
+const SIGNERS_LIMIT: usize = 16;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trust {

@@ -66,7 +66,7 @@ pub fn pending() -> Result<Option<Trial>, PendingError> {
 }
 
 /// [`pending`] under UEFI, with the efivarfs mount named.
-pub fn pending_in(efivars: &Path) -> Result<Option<Trial>, PendingError> {
+fn pending_in(efivars: &Path) -> Result<Option<Trial>, PendingError> {
     let Some(path) = loader_string(efivars, "LoaderBootCountPath")? else {
         return Ok(None);
     };

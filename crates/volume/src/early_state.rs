@@ -19,7 +19,7 @@ mod version_1;
 /// like this gets another version, which one release reads and only the next one writes.
 pub(crate) const STATE_VERSION: u32 = 2;
 /// Most WireGuard peers, and most of their mesh addresses together: a mesh is a /24 (254 hosts).
-pub const MAX_PEERS: usize = 250;
+const MAX_PEERS: usize = 250;
 /// Largest payload in bytes: its base64 must fit the 1 MiB metadata area of the header together with the rest of it.
 pub(crate) const PAYLOAD_LIMIT_BYTES: usize = 512 * 1024;
 /// Longest endpoint in bytes: a DNS name (253) and `:65535`.

@@ -171,7 +171,7 @@ impl From<&Owner> for Owner {
 }
 
 /// Part of how an owner is displayed after a succession, and only then.
-pub const OF_THE_WALLETS: &str = " of the wallets ";
+const OF_THE_WALLETS: &str = " of the wallets ";
 
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -25,14 +25,14 @@ use crate::holders::ShareSet;
 use crate::threshold::K_MIN;
 
 /// How long guardians have to answer a sweep.
-pub const SWEEP_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const SWEEP_LIMIT: Duration = Duration::from_secs(30);
 /// Longest pause between two attempts at a new split.
-pub const ATTEMPT_PAUSE_MAX: Duration = Duration::from_secs(300);
+const ATTEMPT_PAUSE_MAX: Duration = Duration::from_secs(300);
 /// Pause before guardians that did not answer are swept again; and before the first sweep after a boot or a failed
 /// attempt, whose last shares may still be on their way.
 pub const SWEEP_PAUSE: Duration = Duration::from_secs(120);
 /// Pause before a record that can neither be written nor read is tried again.
-pub const RECORD_PAUSE: Duration = Duration::from_secs(5);
+pub(super) const RECORD_PAUSE: Duration = Duration::from_secs(5);
 
 /// The pause after a failed attempt, of which `failures` others went before: 2, 4, 8, … up to the longest.
 pub(super) fn attempt_pause(failures: u32) -> Duration {

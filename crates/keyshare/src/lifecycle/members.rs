@@ -16,9 +16,9 @@ const GUARDIANS_MIN: usize = 3;
 pub const DEAD_AFTER: Duration = Duration::from_secs(3600);
 /// How long after a boot silent holders are waited for before the split is replaced without them: a cluster that lost
 /// its power as a whole is back by then.
-pub const BOOT_PATIENCE: Duration = Duration::from_secs(600);
+pub(super) const BOOT_PATIENCE: Duration = Duration::from_secs(600);
 /// Attempts that one guardian may spoil before it is split around for a while, although it is alive.
-pub const BLAMED_MAX: u32 = 3;
+const BLAMED_MAX: u32 = 3;
 /// That while at first: the guardian may only wait for the key of its own volume. Doubled for each further attempt.
 const BLAMED_FOR: Duration = Duration::from_secs(300);
 /// Longest that a guardian which keeps losing shares is left out. It then costs two reshares a day.
