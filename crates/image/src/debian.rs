@@ -19,7 +19,7 @@ use serde::Deserialize;
 use crate::tool::{ToolError, run, tool};
 
 pub const LOCK: &str = "image/debian.lock";
-/// For a tree without one: that of an earlier release.
+/// For a folder without one, such as the one that the kernel's source is fetched into.
 const BUILT_IN_LOCK: &str = include_str!("../../../image/debian.lock");
 
 /// The generic flavour: the cloud one lacks e1000, e1000e and sym53c8xx. Each upload has a package name of its own.

@@ -44,7 +44,7 @@ pub fn seal_for(owner: Option<&Owner>, founder: &Recipient, files: &Files) -> Re
         plain.extend([&*head(path, text), text]);
     }
     let mut lines = vec![TITLE.to_owned(), sealed];
-    /// Release 0.5 opens no longer part.
+    /// The length that docs/reference/formats.md specifies.
     const PART_BYTES: usize = 16 << 10;
     let parts = plain.as_bytes().chunks(PART_BYTES);
     for (index, part) in parts.clone().enumerate() {
