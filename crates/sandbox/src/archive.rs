@@ -51,23 +51,13 @@ pub type GoOn<'a> = &'a dyn Fn() -> Result<()>;
 pub struct Archive(pub PathBuf);
 
 impl Archive {
-    /// Packs what every release can restore: regular files, folders and symbolic links. Hard links become copies,
-    /// holes become zeros, and sockets and pipes are left out.
+    /// Packs files with their holes, folders, links and pipes. Sockets are left out.
     pub fn pack(&self, data: &Path, go_on: GoOn<'_>) -> Result<()> {
-        self.pack_as(data, false, go_on)
-    }
-
-    /// Also keeps hard links, holes and pipes. Releases before 0.6 refuse an archive that has any.
-    pub fn pack_exactly(&self, data: &Path, go_on: GoOn<'_>) -> Result<()> {
-        self.pack_as(data, true, go_on)
-    }
-
-    fn pack_as(&self, data: &Path, is_exact: bool, go_on: GoOn<'_>) -> Result<()> {
         let top = open_folder(data)?;
         // An interrupted restore may have left all the old data here.
         self.discard_while(go_on)?;
         let file = self.begin()?;
-        Packer::new(guarded(&file, go_on), is_exact).pack(&top)?;
+        Packer::new(guarded(&file, go_on)).pack(&top)?;
         go_on()
     }
 

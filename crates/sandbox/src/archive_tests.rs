@@ -33,7 +33,7 @@ fn a_folder_comes_back_as_it_was_and_links_are_not_followed() {
     let (tar, digest) = (archive.read(0, usize::MAX).unwrap(), archive.digest(ALWAYS).unwrap());
     assert!(!String::from_utf8_lossy(&tar).contains("not the service's"));
     let listed = Command::new("tar").arg("tf").arg(archive.0.join(TAR)).output().unwrap();
-    assert!(listed.status.success() && listed.stdout.split(|byte| *byte == b'\n').count() == 6, "{listed:?}");
+    assert!(listed.status.success() && listed.stdout.split(|byte| *byte == b'\n').count() == 7, "{listed:?}");
 
     fs::remove_dir_all(&long).and_then(|()| fs::write(data.join("later"), "")).unwrap();
     for (index, piece) in tar.chunks(100_000).enumerate() {

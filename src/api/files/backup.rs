@@ -109,9 +109,7 @@ impl Folder<'_> {
 
     async fn pack(&self) -> Result<Part> {
         let (was, data) = (self.state(), self.data.clone());
-        // Until the release is finalized, the previous one must be able to restore the archive.
-        let pack = if self.facts().decisions.finalized() { Archive::pack_exactly } else { Archive::pack };
-        let packed = self.while_stopped(move |archive, go_on| pack(archive, &data, go_on)).await;
+        let packed = self.while_stopped(move |archive, go_on| archive.pack(&data, go_on)).await;
         if is_up(was) {
             self.report(self.node.registry.services.ask(StartService { name: self.name.clone() }).await);
         }

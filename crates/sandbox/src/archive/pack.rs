@@ -30,21 +30,18 @@ pub(super) struct Packer<'a, W: Write> {
     index: Option<Index<'a>>,
     /// Whether the service may be running. Only regular files are then packed, as far as they can be read.
     is_live: bool,
-    /// Whether hard links, holes and pipes are kept.
-    is_exact: bool,
     /// The first name of each inode that has several.
     links: HashMap<u64, PathBuf>,
     links_bytes: usize,
 }
 
 impl<'a, W: Write> Packer<'a, W> {
-    pub fn new(output: W, is_exact: bool) -> Self {
-        let (tar, links) = (Builder::new(output), HashMap::new());
-        Self { tar, index: None, is_live: false, is_exact, links, links_bytes: 0 }
+    pub fn new(output: W) -> Self {
+        Self { tar: Builder::new(output), index: None, is_live: false, links: HashMap::new(), links_bytes: 0 }
     }
 
     pub fn of_changes(output: W, index: Index<'a>, is_live: bool) -> Self {
-        Self { index: Some(index), is_live, ..Self::new(output, true) }
+        Self { index: Some(index), is_live, ..Self::new(output) }
     }
 
     pub fn pack(mut self, top: &File) -> Result<()> {
@@ -77,7 +74,7 @@ impl<'a, W: Write> Packer<'a, W> {
             libc::S_IFLNK if !self.is_live => {
                 self.add_header(header(EntryType::Symlink), path, Some(readlinkat(folder, name)?.as_ref()))
             }
-            libc::S_IFIFO if self.is_exact => self.add_header(header(EntryType::Fifo), path, None),
+            libc::S_IFIFO => self.add_header(header(EntryType::Fifo), path, None),
             libc::S_IFREG => match self.earlier_name(&status, path) {
                 Some(first) => self.add_header(header(EntryType::Link), path, Some(&first)),
                 None => {
@@ -117,7 +114,7 @@ impl<'a, W: Write> Packer<'a, W> {
     }
 
     fn earlier_name(&mut self, status: &FileStat, path: &Path) -> Option<PathBuf> {
-        if !self.is_exact || status.st_nlink < 2 {
+        if status.st_nlink < 2 {
             return None;
         }
         let first = self.links.get(&status.st_ino).cloned();
@@ -138,8 +135,7 @@ impl<'a, W: Write> Packer<'a, W> {
                 header.set_gid(status.st_ino);
                 index.changes(file, &status)?
             }
-            None if self.is_exact => extents(file, size)?,
-            None => Vec::from_iter(Some(0..size)),
+            None => extents(file, size)?,
         };
         let stored: u64 = extents.iter().map(|extent| extent.end - extent.start).sum();
         header.set_size(stored);

@@ -111,7 +111,7 @@ fn generated_folders_come_back_as_they_do_with_gnu_tar() {
         let names = fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().file_name());
         gnu_tar(&data, &theirs, &["--create", "--format=gnu", "--sparse", "--no-unquote"], names);
 
-        archive.pack_exactly(&data, ALWAYS).unwrap();
+        archive.pack(&data, ALWAYS).unwrap();
         let by_gnu = root.path().join("by-gnu");
         fs::create_dir(&by_gnu).unwrap();
         gnu_tar(&by_gnu, &archive.0.join(TAR), &["--extract", "--preserve-permissions"], None);
@@ -126,25 +126,21 @@ fn generated_folders_come_back_as_they_do_with_gnu_tar() {
 }
 
 #[test]
-fn what_is_packed_for_earlier_releases_has_only_their_kinds_of_entry() {
+fn an_archive_has_only_the_kinds_of_entry_that_the_previous_release_reads() {
     let (_root, data, archive) = place();
     generate(&data, 1);
-    let kinds = || {
-        let mut tar = tar::Archive::new(File::open(archive.0.join(TAR)).unwrap());
-        let kinds = tar.entries().unwrap().map(|entry| entry.unwrap().header().entry_type().as_byte());
-        String::from_iter(std::collections::BTreeSet::from_iter(kinds).into_iter().map(char::from))
-    };
-    archive.pack_exactly(&data, ALWAYS).unwrap();
-    assert_eq!(kinds(), "01256S");
     archive.pack(&data, ALWAYS).unwrap();
-    assert_eq!(kinds(), "025");
+    let mut tar = tar::Archive::new(File::open(archive.0.join(TAR)).unwrap());
+    let kinds = tar.entries().unwrap().map(|entry| entry.unwrap().header().entry_type().as_byte());
+    let kinds = std::collections::BTreeSet::from_iter(kinds.map(char::from));
+    assert_eq!(String::from_iter(kinds), "01256S");
 }
 
 #[test]
 fn a_file_of_holes_takes_no_space_in_the_archive_or_after_a_restore() {
     let (_root, data, archive) = place();
     File::create(data.join("disk")).and_then(|file| file.write_all_at(b"end", 1 << 40)).unwrap();
-    archive.pack_exactly(&data, ALWAYS).unwrap();
+    archive.pack(&data, ALWAYS).unwrap();
     assert!(archive.digest(ALWAYS).unwrap().0 < 8192);
     archive.rehearse(&data).and_then(|()| archive.replace(&data, ALWAYS)).unwrap();
     let (file, mut end) = (File::open(data.join("disk")).unwrap(), [0; 3]);
