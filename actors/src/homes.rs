@@ -438,4 +438,6 @@ async fn measure(inputs: &Inputs) {
 }
 
 #[cfg(test)]
+mod compatibility_tests;
+#[cfg(test)]
 mod tests;

@@ -212,4 +212,6 @@ async fn on_volume<T: Send + 'static, E: std::error::Error + Send + 'static>(
 }
 
 #[cfg(test)]
+mod compatibility_tests;
+#[cfg(test)]
 mod tests;

@@ -518,4 +518,6 @@ impl Handler<Reconcile> for SettingsActor {
 }
 
 #[cfg(test)]
+mod compatibility_tests;
+#[cfg(test)]
 pub(crate) mod tests;

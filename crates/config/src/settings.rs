@@ -252,5 +252,7 @@ fn nodes<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, NodeSet
 }
 
 #[cfg(test)]
+mod compatibility_tests;
+#[cfg(test)]
 #[path = "settings/settings_tests.rs"]
 mod tests;

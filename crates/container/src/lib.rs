@@ -51,4 +51,6 @@ fn hash_blocks(mut input: impl Read, mut each: impl FnMut(&[u8]) -> io::Result<(
 }
 
 #[cfg(test)]
+mod compatibility_tests;
+#[cfg(test)]
 mod tests;

@@ -2,8 +2,11 @@
 //! says how each was made.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
 
 /// The fixtures of the release with this commit.
 #[derive(Clone, Copy, Debug)]
@@ -13,13 +16,16 @@ pub const OLDEST: Release = Release("9ed1074");
 pub const V0_3: Release = Release("5761bc7");
 pub const V0_4: Release = Release("2e3dde62");
 pub const V0_5: Release = Release("e0ec6ca5");
+pub const V0_6: Release = Release("2cf464ec");
 /// The latest release. A test of one release's fixture names that release instead.
-pub const PREVIOUS: Release = V0_5;
-pub const ALL: [Release; 4] = [OLDEST, V0_3, V0_4, V0_5];
+pub const PREVIOUS: Release = V0_6;
+pub const ALL: [Release; 5] = [OLDEST, V0_3, V0_4, V0_5, V0_6];
 /// The releases whose fixtures include two whole clusters, in the same layout.
-pub const SINCE_0_3: [Release; 3] = [V0_3, V0_4, V0_5];
+pub const SINCE_0_3: [Release; 4] = [V0_3, V0_4, V0_5, V0_6];
 /// The releases whose fixtures also include a release folder, the CLI's configuration, scoped shares and rqlite's data.
-pub const SINCE_0_4: [Release; 2] = [V0_4, V0_5];
+pub const SINCE_0_4: [Release; 3] = [V0_4, V0_5, V0_6];
+/// The releases whose self-hosted cluster also has a service's credential and copies of the recovery files.
+pub const SINCE_0_5: [Release; 2] = [V0_5, V0_6];
 
 /// Of every keystore among the fixtures.
 pub const PASSWORD: &str = "development";
@@ -35,6 +41,16 @@ impl Release {
 
     pub fn text(self, name: &str) -> String {
         String::from_utf8(self.bytes(name)).unwrap()
+    }
+
+    pub fn json(self, name: &str) -> Value {
+        serde_json::from_slice(&self.bytes(name)).unwrap()
+    }
+
+    /// Asserts that `found` has everything that is in this JSON file.
+    #[track_caller]
+    pub fn assert_nothing_lost(self, name: &str, found: &Value) {
+        assert_eq!(compare(name, &self.json(name), found), Ok(()));
     }
 
     /// Copies a file or folder with the private modes that it had, which git does not keep.
@@ -78,6 +94,49 @@ impl Release {
         println!("found: {}", file.display());
         self.text(&format!("expected/{name}.txt"))
     }
+}
+
+/// Names the first value of `before` that `today` lacks. Objects may have gained members.
+pub fn compare(place: &str, before: &Value, today: &Value) -> Result<(), String> {
+    match (before, today) {
+        (Value::Object(before), _) => {
+            before.iter().try_for_each(|(key, value)| compare(&format!("{place}.{key}"), value, &today[key]))
+        }
+        (Value::Array(before), Value::Array(today)) if before.len() == today.len() => {
+            // An agent lists its peers in the order in which it last set them.
+            let [mut before, mut today] = [before, today].map(Vec::from_iter);
+            for list in [&mut before, &mut today] {
+                list.sort_by_key(|item| item["public_key"].as_str());
+            }
+            before.iter().zip(today).try_for_each(|(before, today)| compare(place, before, today))
+        }
+        _ if before == today => Ok(()),
+        _ => Err(format!("{place} was {before}, and is {today}")),
+    }
+}
+
+/// Returns a line for each entry below `top`: its path, mode and time, and a file's SHA-256 or a link's target.
+pub fn listing(top: &Path) -> Vec<String> {
+    let mut lines = Vec::new();
+    let mut folders = vec![top.to_owned()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder).unwrap() {
+            let path = entry.unwrap().path();
+            let status = path.symlink_metadata().unwrap();
+            let name = path.strip_prefix(top).unwrap().display();
+            let mut line = format!("{name} {:o} {}", status.mode(), status.mtime());
+            if status.is_file() {
+                line += &format!(" {}", hex(&Sha256::digest(fs::read(&path).unwrap())));
+            } else if status.is_symlink() {
+                line += &format!(" {}", fs::read_link(&path).unwrap().display());
+            } else if status.is_dir() {
+                folders.push(path);
+            }
+            lines.push(line);
+        }
+    }
+    lines.sort();
+    lines
 }
 
 pub fn hex(bytes: &[u8]) -> String {

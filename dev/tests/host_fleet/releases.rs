@@ -4,34 +4,11 @@ use std::fs;
 use std::process::Command;
 
 use orama_protocol::keys::AGENT_SHARE_CHECK_PATH;
-use orama_testing::releases::{Release, V0_3, V0_4, V0_5};
+use orama_testing::releases::{Release, V0_3, V0_4, V0_5, V0_6, compare};
 use orama_testing::wait::blocking::until;
 use serde_json::Value;
 
 use crate::rig::Cluster;
-
-/// Names the first value of `before` that `today` lacks. Objects may have gained members.
-fn compare(place: &str, before: &Value, today: &Value) -> Result<(), String> {
-    match (before, today) {
-        (Value::Object(before), _) => {
-            before.iter().try_for_each(|(key, value)| compare(&format!("{place}.{key}"), value, &today[key]))
-        }
-        (Value::Array(before), Value::Array(today)) if before.len() == today.len() => {
-            // An agent lists its peers in the order in which it last set them.
-            let [mut before, mut today] = [before, today].map(Vec::from_iter);
-            for list in [&mut before, &mut today] {
-                list.sort_by_key(|item| item["public_key"].as_str());
-            }
-            before.iter().zip(today).try_for_each(|(before, today)| compare(place, before, today))
-        }
-        _ if before == today => Ok(()),
-        _ => Err(format!("{place} was {before}, and is {today}")),
-    }
-}
-
-fn expected(release: Release, name: &str) -> Value {
-    serde_json::from_str(&release.text(&format!("expected/{name}.json"))).unwrap()
-}
 
 fn copy(release: Release, name: &str, network: u8) -> Cluster {
     let cluster = Cluster::empty(network);
@@ -44,7 +21,7 @@ fn copy(release: Release, name: &str, network: u8) -> Cluster {
 #[test]
 fn nodes_unlock_from_their_guardians_and_the_gateway_has_its_registry() {
     check_external(V0_3, 111);
-    for (release, network) in [(V0_4, 113), (V0_5, 115)] {
+    for (release, network) in [(V0_4, 113), (V0_5, 115), (V0_6, 117)] {
         reshares_from_its_spare_shares(release, &check_external(release, network));
     }
 }
@@ -54,7 +31,7 @@ fn check_external(release: Release, network: u8) -> Cluster {
     cluster.registry().execute_batch(&cluster.read("gateway/registry.sql")).unwrap();
     cluster.chown();
     cluster.start(3);
-    for (command, before) in expected(release, "external").as_object().unwrap() {
+    for (command, before) in release.json("expected/external.json").as_object().unwrap() {
         // An external gateway learns the owner from its first poll of the nodes.
         until("the same result", || compare(command, before, &cluster.json(command)));
     }
@@ -98,11 +75,15 @@ fn self_hosted_nodes_unlock_for_the_successor_and_keep_their_statements_and_secr
     for (release, version, network) in [(V0_3, "0.1.0", 112), (V0_4, "0.4.0", 114)] {
         check_self_hosted(release, version, network);
     }
-    let cluster = check_self_hosted(V0_5, "0.5.0", 116);
-    for number in [1, 2] {
-        let file = cluster.path(&format!("machine-{number}/mounted/data/app/token"));
-        let is_written = |text: &String| text == "the second credential of release 0.5";
-        until("the service's credential", || fs::read_to_string(&file).ok().filter(is_written));
+    for (release, name, network) in [(V0_5, "0.5", 116), (V0_6, "0.6", 118)] {
+        let cluster = check_self_hosted(release, &format!("{name}.0"), network);
+        let credential = format!("the second credential of release {name}");
+        for number in [1, 2] {
+            let file = cluster.path(&format!("machine-{number}/mounted/data/app/token"));
+            until("the service's credential", || {
+                fs::read_to_string(&file).ok().filter(|text| *text == credential)
+            });
+        }
     }
 }
 
@@ -118,7 +99,7 @@ fn check_self_hosted(release: Release, version: &str, network: u8) -> Cluster {
     }
     cluster.chown();
     cluster.power_on(2);
-    for (number, before) in (1..).zip(expected(release, "self-hosted").as_array().unwrap()) {
+    for (number, before) in (1..).zip(release.json("expected/self-hosted.json").as_array().unwrap()) {
         let get = |route: &str| {
             let mut curl = Command::new("curl");
             curl.args(["-s", "--noproxy", "*", "--oauth2-bearer", before["token"].as_str().unwrap()]);

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use orama_testing::command_line;
-use orama_testing::releases::{OLDEST, PASSWORD, Release, SINCE_0_3, SINCE_0_4, V0_4, V0_5, hex};
+use orama_testing::releases::{
+    OLDEST, PASSWORD, Release, SINCE_0_3, SINCE_0_4, SINCE_0_5, V0_4, V0_5, V0_6, compare, hex,
+};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -39,6 +41,7 @@ fn a_backup_and_a_bundle_unpack_to_the_same_files() {
         (OLDEST, "support.bundle"),
         (V0_4, "cluster.backup"),
         (V0_5, "cluster.backup"),
+        (V0_6, "cluster.backup"),
     ] {
         let orama = orama(release, archive);
         let answer = succeeds(&orama, &["unpack", archive, "--into", "files"]);
@@ -68,7 +71,7 @@ fn a_backup_becomes_the_folder_of_a_gateway() {
 /// `verify` does what a node does: it checks the signature, and follows every recipe to the release's root hash.
 #[test]
 fn the_release_folder_verifies_from_nothing_and_from_the_release_before() {
-    for release in [OLDEST, V0_4, V0_5] {
+    for release in [OLDEST, V0_4, V0_5, V0_6] {
         let orama = orama(release, "releases");
         let owner = orama_wallet::Keystore::parse(&release.bytes("wallet.json")).unwrap().address().unwrap();
         // The tiny images of this fixture cannot boot.
@@ -126,12 +129,15 @@ fn with_data_backup(release: Release) -> Orama {
 
 #[test]
 fn a_backup_gives_back_the_recovery_file_of_every_node() {
-    let orama = with_data_backup(V0_5);
-    succeeds(&orama, &["backup", "export-recovery", "--file", "backup"]);
-    let saved = std::fs::read_dir(orama.folder.path().join(".config/orama/recovery")).unwrap();
-    let saved = BTreeSet::from_iter(saved.map(|entry| checksum(&entry.unwrap().path())));
-    let files = [1, 2].map(|number| checksum(&V0_5.path(&format!("self-hosted/recovery-{number}.toml"))));
-    assert_eq!(saved, files.into());
+    for release in SINCE_0_5 {
+        let orama = with_data_backup(release);
+        succeeds(&orama, &["backup", "export-recovery", "--file", "backup"]);
+        let saved = std::fs::read_dir(orama.folder.path().join(".config/orama/recovery")).unwrap();
+        let saved = BTreeSet::from_iter(saved.map(|entry| checksum(&entry.unwrap().path())));
+        let files =
+            [1, 2].map(|number| checksum(&release.path(&format!("self-hosted/recovery-{number}.toml"))));
+        assert_eq!(saved, files.into());
+    }
 }
 
 #[test]
@@ -155,6 +161,16 @@ fn a_backup_of_service_data_verifies() {
             assert_eq!(&today[key], value, "{key}");
         }
     }
+}
+
+#[test]
+fn a_backup_with_an_image_and_files_verifies() {
+    let orama = Orama::new().variable("ORAMA_KEYSTORE", "wallet").variable("ORAMA_PASSWORD_FILE", "password");
+    orama.file("password", PASSWORD);
+    V0_6.copy("deployed/data.backup", &orama.folder.path().join("backup"));
+    V0_6.copy("deployed/wallet.json", &orama.folder.path().join("wallet"));
+    let today = succeeds(&orama, &["backup", "verify", "--file", "backup"]);
+    assert_eq!(compare("backup", &V0_6.json("expected/deployed.json")["backup"], &today), Ok(()));
 }
 
 #[test]

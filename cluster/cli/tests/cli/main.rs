@@ -2,6 +2,8 @@
 
 mod adopt;
 mod compatibility;
+#[cfg(all(feature = "sandbox", target_os = "linux", target_arch = "x86_64"))]
+mod compatibility_parts;
 mod config;
 mod connection;
 mod diagnosis;

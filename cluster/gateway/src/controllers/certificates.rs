@@ -1,6 +1,8 @@
 //! The gateway's TLS certificates: its own, and those for public names, which an operator provides or ACME issues.
 
 pub mod acme;
+#[cfg(test)]
+mod compatibility_tests;
 pub mod resolver;
 pub mod tls;
 

@@ -7,7 +7,7 @@ use orama_gateway::registry::{Node, Registry, Seal};
 use orama_gateway::{Config, open_registry, token};
 use orama_protocol::backup::DUMP_FILE;
 use orama_testing::command_line;
-use orama_testing::releases::{OLDEST, PASSWORD, Release, V0_3, V0_4, V0_5};
+use orama_testing::releases::{OLDEST, PASSWORD, Release, V0_3, V0_4, V0_5, V0_6, compare};
 use orama_wallet::invite::SignedInvite;
 use orama_wallet::owner::Owner;
 use orama_wallet::{Keystore, SecretKey, archive};
@@ -120,9 +120,12 @@ fn the_secrets_of_a_sealed_registry_open() {
 
 #[test]
 fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_invite() {
-    for (release, invited) in
-        [(V0_3, "node-127.77.112.3"), (V0_4, "node-127.77.114.4"), (V0_5, "node-127.77.116.4")]
-    {
+    for (release, invited, credential) in [
+        (V0_3, "node-127.77.112.3", None),
+        (V0_4, "node-127.77.114.4", None),
+        (V0_5, "node-127.77.116.4", Some("the second credential of release 0.5")),
+        (V0_6, "node-127.77.118.4", Some("the second credential of release 0.6")),
+    ] {
         let folder = tempfile::tempdir().unwrap();
         import(release, "sealed-gateway/registry.sql", folder.path());
         let key = PrivateKeyDer::from_pem_slice(&release.bytes("sealed-gateway/tls.key")).unwrap();
@@ -133,7 +136,7 @@ fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_i
         assert!(registry.finalization().unwrap().unwrap().finalized);
 
         // What the two nodes had at that time.
-        let agents: Value = serde_json::from_str(&release.text("expected/self-hosted.json")).unwrap();
+        let agents = release.json("expected/self-hosted.json");
         let token = |node: Node| node.agent_token.unwrap().expose().to_owned();
         let tokens = Vec::from_iter(registry.nodes().unwrap().into_iter().map(token));
         assert_eq!(json!(tokens), json!([agents[0]["token"], agents[1]["token"]]));
@@ -145,9 +148,9 @@ fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_i
             );
         }
 
-        if release.0 == V0_5.0 {
+        if let Some(credential) = credential {
             let secrets = statements["settings"].secret.as_ref().unwrap().expose();
-            assert!(secrets.contains("the second credential of release 0.5"));
+            assert!(secrets.contains(credential));
         }
 
         let founder = at_node["owner"].as_str().unwrap().parse().unwrap();
@@ -157,6 +160,41 @@ fn a_registry_after_a_rotation_and_a_succession_has_its_secrets_statements_and_i
         assert!(release.text("invite").contains(&format!("orama-invite-1.{invite}.")));
         invite.parse::<SignedInvite>().unwrap().verify(owner).unwrap();
     }
+}
+
+/// Opens the registry of the cluster with a deployed service.
+fn deployed(folder: &Path) -> Registry {
+    import(V0_6, "deployed/registry.sql", folder);
+    let key = PrivateKeyDer::from_pem_slice(&V0_6.bytes("deployed/tls.key")).unwrap();
+    open(folder).sealed(Seal::of(&key))
+}
+
+#[test]
+fn tasks_keep_their_terms_runs_and_spent_times() {
+    let folder = tempfile::tempdir().unwrap();
+    let records = deployed(folder.path()).task_records().unwrap();
+    let expected = V0_6.json("expected/deployed.json");
+    let listed = expected["tasks"].as_array().unwrap();
+    assert_eq!(records.len(), listed.len());
+    for (((_, task), (text, record)), listed) in records.iter().zip(listed) {
+        // A record that cannot be read counts as an empty one.
+        let stored: Value = serde_json::from_str(text).unwrap();
+        assert_eq!(compare(task, &stored, &json!(record)), Ok(()));
+        assert_eq!(listed["task"], record.terms.task);
+        let runs = Vec::from_iter(record.runs.iter().map(|run| &run.shown));
+        assert_eq!(compare(task, &listed["runs"], &json!(runs)), Ok(()));
+    }
+}
+
+#[test]
+fn the_registry_has_the_deployers_revision_and_the_time_of_the_last_backup() {
+    let folder = tempfile::tempdir().unwrap();
+    let registry = deployed(folder.path());
+    let at_node = V0_6.json("deployed/machine-2/agent/statements/settings.json");
+    let settings = json!(registry.statements().unwrap()["settings"]);
+    assert_eq!(compare("settings", &at_node["statement"], &settings), Ok(()));
+    let expected = V0_6.json("expected/deployed.json");
+    assert_eq!(expected["data_nodes"][0]["backed_up_at"], registry.backup_times().unwrap()["shop_10.0.0.2"]);
 }
 
 #[test]
