@@ -1,9 +1,12 @@
 //! Generates docs/reference/cli.md from the command line definition, and checks that the committed page is current.
+//! The same definition must accept every command line that today's manual and that of release 0.6 show.
 
 use std::fmt::Write as _;
 use std::path::Path;
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Command};
+use orama_testing::manual::{self, Page};
 
 const UPDATE: &str = "ORAMA_UPDATE_DOCS=1 cargo xtask test unit --only reference";
 
@@ -107,4 +110,71 @@ fn the_cli_reference_matches_the_help_texts() {
         page == committed,
         "docs/reference/cli.md is out of date; run `{UPDATE}`. First difference: {first:?}"
     );
+}
+
+/// What the parser makes of the command lines of some pages.
+#[derive(Default)]
+struct Parsed {
+    complete: usize,
+    /// Sentences that name a command without a required argument, or a flag without its value.
+    mentions: usize,
+    refused: Vec<String>,
+}
+
+fn is_incomplete(error: &clap::Error) -> bool {
+    let kinds = [
+        ErrorKind::MissingRequiredArgument,
+        ErrorKind::MissingSubcommand,
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+    ];
+    let lacks_value = error.get(ContextKind::InvalidValue) == Some(&ContextValue::String(String::new()));
+    lacks_value || kinds.contains(&error.kind())
+}
+
+fn parse_command_lines(pages: &[Page]) -> Parsed {
+    let mut orama = crate::dev::documented(crate::command());
+    let mut parsed = Parsed::default();
+    for line in pages.iter().flat_map(|page| page.command_lines("orama")) {
+        let words = ["orama"].into_iter().chain(line.arguments.iter().map(String::as_str));
+        match orama.try_get_matches_from_mut(words) {
+            Err(error) if line.is_inline && is_incomplete(&error) => parsed.mentions += 1,
+            Err(error) if error.use_stderr() => parsed.refused.push(format!("{line:?}: {error}")),
+            // clap returns the help and the version as errors.
+            Ok(_) | Err(_) => parsed.complete += 1,
+        }
+    }
+    parsed
+}
+
+#[test]
+fn every_command_line_of_release_0_6_is_accepted() {
+    let Parsed { complete, mentions, refused } = parse_command_lines(&manual::frozen());
+    assert!(refused.is_empty(), "{}", refused.join("\n"));
+    assert_eq!(complete + mentions, 665);
+    assert!(mentions <= 96, "a command that was complete now lacks a required argument");
+}
+
+#[test]
+fn every_command_line_of_the_manual_is_accepted() {
+    let mut pages = manual::today();
+    // The labels of key derivations begin with `orama` too, and the usage lines come from the parser.
+    pages.retain(|page| !page.path.ends_with("formats.md") && !page.path.ends_with("reference/cli.md"));
+    let Parsed { complete, refused, .. } = parse_command_lines(&pages);
+    assert!(refused.is_empty(), "{}", refused.join("\n"));
+    assert!(complete > 100, "only {complete} commands were found");
+}
+
+#[test]
+fn a_wrong_command_line_in_a_page_is_refused() {
+    for text in [
+        "`orama nod status`",
+        "`orama node statuss`",
+        "`orama node status --al`",
+        "`orama node status --rolling`",
+        "`sudo orama dev power sideways 1`",
+        "```text\n$ cat shop.tar | orama deploy -\n```",
+    ] {
+        let page = Page { path: "page".into(), text: text.into() };
+        assert_eq!(parse_command_lines(&[page]).refused.len(), 1, "{text}");
+    }
 }

@@ -4,6 +4,7 @@
 
 pub mod command_line;
 pub mod images;
+pub mod manual;
 pub mod net;
 pub mod releases;
 pub mod wait;

@@ -1,13 +1,14 @@
 //! The manual is true: its links resolve, its examples parse, and its reference tables are those of the code. It is tested
-//! here because this package links the agent, the gateway and the guardian.
+//! here because this package links the agent, the gateway and the guardian. The CLI's tests parse its command lines.
 
-mod commands;
 mod examples;
 mod links;
 mod reference;
 
 use std::fs;
 use std::path::{Path, PathBuf};
+
+use orama_testing::manual::prose_and_blocks;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -24,10 +25,4 @@ fn pages() -> Vec<PathBuf> {
     let files = folders.iter().flat_map(|folder| fs::read_dir(root().join(folder)).unwrap());
     let paths = files.map(|entry| entry.unwrap().path()).chain([root().join("docs/tutorial.md")]);
     paths.filter(|path| path.extension() == Some("md".as_ref())).collect()
-}
-
-/// The text outside code fences, and the fenced blocks, each beginning with its language.
-fn prose_and_blocks(page: &str) -> (String, Vec<&str>) {
-    let parts = || page.split("```");
-    (parts().step_by(2).collect(), parts().skip(1).step_by(2).collect())
 }

@@ -18,6 +18,7 @@ mod genesis;
 mod homes;
 mod invites;
 mod manage;
+mod manual;
 mod mesh;
 mod outage;
 mod policy;

@@ -15,6 +15,7 @@ mod hosts;
 mod interface;
 mod invites;
 mod killed;
+mod manual;
 mod membership;
 mod mesh_socket;
 mod node_keys;

@@ -65,6 +65,11 @@ impl Api {
     }
 }
 
+/// The routes, parameters and fields of a description.
+pub fn places(description: &Value) -> BTreeSet<String> {
+    Api::of(description).places
+}
+
 struct Walk<'a> {
     api: &'a mut Api,
     description: &'a Value,

@@ -5,6 +5,7 @@ mod client;
 mod compatibility;
 mod crashes;
 mod limits;
+mod manual;
 mod neighbours;
 mod program;
 mod release;
