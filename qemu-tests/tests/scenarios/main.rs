@@ -76,6 +76,7 @@ mod tasks;
 mod theft;
 mod total_loss;
 mod tutorial;
+mod tutorial_0_6;
 mod update;
 mod update_from_peers;
 mod update_unwell;

@@ -10,11 +10,16 @@ const CI_PAGE: &str = include_str!("../../../docs/operate/ci.md");
 
 #[test]
 fn the_tutorial_runs_as_written() {
-    let lines = commands(PAGE);
+    follow("tutorial", PAGE, CI_PAGE);
+}
+
+/// `name` is the scenario's.
+pub fn follow(name: &str, page: &str, ci_page: &str) {
+    let lines = commands(page);
     let [unpack, export, packages, steps @ .., down] = &lines[..] else { panic!("{lines:?}") };
     assert!(packages.starts_with("sudo apt-get update && sudo apt-get install "), "{lines:#?}");
     assert_eq!(*export, format!("export ORAMA={PREFIX}"));
-    let laptop = Laptop::with_archive("tutorial");
+    let laptop = Laptop::with_archive(name);
     laptop.download_packages(&["guestbook", "db"]);
     let (began, mut code) = (Instant::now(), String::new());
     laptop.run(unpack);
@@ -27,7 +32,7 @@ fn the_tutorial_runs_as_written() {
         println!("{:4} s  {step}", began.elapsed().as_secs());
     }
     laptop.run("orama backup verify --file backup.tar");
-    deploy_from_ci(&laptop);
+    deploy_from_ci(&laptop, ci_page);
     // The tutorial has rolled this version back, and has left its image.
     laptop.visit(steps.iter().find(|step| step.contains("# Welcome")).expect("the changed greeting"));
     laptop.run(down);
@@ -35,8 +40,8 @@ fn the_tutorial_runs_as_written() {
 }
 
 /// The job has neither the wallet nor the environment. The tutorial's last image stands in for Docker's.
-fn deploy_from_ci(laptop: &Laptop) {
-    let page = CI_PAGE.replace("mainnet", "tutorial").replace("203.0.113.7", "10.77.1.101");
+fn deploy_from_ci(laptop: &Laptop, page: &str) {
+    let page = page.replace("mainnet", "tutorial").replace("203.0.113.7", "10.77.1.101");
     let (setup, job) = page.split_once("\n## In the job\n").expect("the job's section");
     laptop.run(&commands(setup).join("\n"));
     let job = Vec::from_iter(commands(job).into_iter().filter(|line| !line.starts_with("docker ")));
