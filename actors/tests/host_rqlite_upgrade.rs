@@ -1,5 +1,5 @@
-//! Tests updates, mixed clusters and rollbacks between the current rqlited and released ones, which are built
-//! from git.
+//! Tests mixed clusters and rollbacks with the rqlited of the previous release, and that the data of every
+//! release opens. The released programs are built from git.
 
 #[expect(dead_code, reason = "shared with host_one_service")]
 #[path = "host_one_service/cluster.rs"]
@@ -20,7 +20,7 @@ mod request;
 #[path = "host_one_service/transcript.rs"]
 mod transcript;
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{LazyLock, Mutex};
@@ -40,8 +40,6 @@ static NEW: LazyLock<PathBuf> = LazyLock::new(|| {
 });
 /// The latest release.
 static PREVIOUS: LazyLock<PathBuf> = LazyLock::new(|| released(releases::PREVIOUS));
-/// Release 0.4, the first that applies strict entries, and the last that does not detect forks.
-static FIRST_STRICT: LazyLock<PathBuf> = LazyLock::new(|| released(releases::V0_4));
 /// Release 0.3, which has neither sessions nor strict entries.
 static OLD: LazyLock<PathBuf> = LazyLock::new(|| released(releases::V0_3));
 /// The oldest release, whose replicas each use their own clock and random numbers.
@@ -74,9 +72,26 @@ async fn started(network: u8, programs: &[&Path]) -> Cluster {
 }
 
 async fn start_empty(cluster: &Cluster, programs: &[&Path]) {
+    start_with_entries(cluster, programs, Entries::Lenient).await;
+}
+
+/// What a leader of releases 0.4 to 0.6 writes. Today's always writes strict entries.
+#[derive(Clone, Copy, PartialEq)]
+enum Entries {
+    /// Before the release is finalized.
+    Lenient,
+    Strict,
+}
+
+async fn start_with_entries(cluster: &Cluster, programs: &[&Path], entries: Entries) {
     for node in (1..=3).filter(|node| cluster.is_started(*node)) {
         cluster.cut(node);
         fs::remove_dir_all(cluster.volume(node)).unwrap();
+    }
+    if entries == Entries::Strict {
+        let data = cluster.volume(1).join("rqlite");
+        fs::create_dir(&data).unwrap();
+        File::create(data.join("finalized")).unwrap();
     }
     cluster.set_members(&[1, 2, 3][..programs.len()]);
     for (node, program) in (1..).zip(programs) {
@@ -114,55 +129,97 @@ fn is_strict(section: &str) -> bool {
     section.starts_with("# Strict")
 }
 
+/// Sends every example, and asserts that those which need a strict entry fail in any other.
+async fn check_examples(cluster: &Cluster, node: u8, entries: Entries) {
+    for section in sections() {
+        let found = differences(cluster, node, section).await;
+        let holds = entries == Entries::Strict || !is_strict(section);
+        assert_eq!(found.is_empty(), holds, "{section}\n{found:#?}");
+    }
+}
+
+/// Ends the session that the clients of release 0.3 share, and asserts that today's program replays the log
+/// of node 1 to the same data.
+async fn check_replay(cluster: &Cluster, context: &str) {
+    for sql in [r#"["COMMIT"]"#, r#"["PRAGMA foreign_keys = OFF"]"#] {
+        call(cluster, 1, "/db/execute", Some(sql)).await.unwrap();
+    }
+    let digest = common_digest(cluster, &[1]).await;
+    run(cluster, 1, &NEW).await;
+    assert_eq!(common_digest(cluster, &[1]).await, digest, "{context}");
+}
+
 #[actix_rt::test]
-async fn each_example_fails_on_the_released_program_and_its_log_replays_to_the_same_data() {
+async fn the_snapshot_and_the_log_of_every_release_give_the_same_rows() {
+    let cluster = started(167, &[]).await;
+    let insert = r#"execute ["INSERT INTO t VALUES (random())"] => ok"#;
+    let rows = async || call(&cluster, 1, "/db/query", Some(r#"["SELECT * FROM t"]"#)).await.unwrap();
+    for old in releases::ALL.map(released) {
+        start_empty(&cluster, &[&old]).await;
+        check(&cluster, 1, r#"execute ["CREATE TABLE t (id INTEGER)"] => ok"#).await;
+        check(&cluster, 1, insert).await;
+        assert_eq!(call(&cluster, 1, "/snapshot", Some("")).await.unwrap(), "");
+        check(&cluster, 1, insert).await;
+        let before = rows().await;
+        run(&cluster, 1, &NEW).await;
+        assert_eq!(rows().await, before, "{}", old.display());
+        check(&cluster, 1, insert).await;
+        check(&cluster, 1, r#"query ["SELECT count(*) FROM t"] => [[3]]"#).await;
+    }
+}
+
+#[actix_rt::test]
+async fn each_example_fails_on_release_0_3_and_its_log_replays_to_the_same_data() {
     let cluster = started(160, &[]).await;
     for section in sections() {
         start_empty(&cluster, &[&OLD]).await;
-        // Drop the heap limit, which would make every later statement fail on the released program.
+        // Drop the heap limit, which would make every later statement fail on that release.
         let section = section.replace("hard_heap_limit = 1", "hard_heap_limit");
         assert!(!differences(&cluster, 1, &section).await.is_empty(), "{section}");
-        for sql in [r#"["COMMIT"]"#, r#"["PRAGMA foreign_keys = OFF"]"#] {
-            call(&cluster, 1, "/db/execute", Some(sql)).await.unwrap();
+        check_replay(&cluster, &section).await;
+    }
+}
+
+#[actix_rt::test]
+async fn generated_requests_to_release_0_3_replay_to_the_same_data() {
+    let cluster = started(170, &[]).await;
+    // Each log is short, since a snapshot of that release forgets the session that its clients share.
+    for seed in 1..=6 {
+        start_empty(&cluster, &[&OLD]).await;
+        let mut grammar = grammar::Grammar::new(seed);
+        send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
+        for _ in 0..3 {
+            send_generated(&cluster, 1, &mut grammar, &["request"; 50]).await;
         }
-        let digest = common_digest(&cluster, &[1]).await;
-        run(&cluster, 1, &NEW).await;
-        assert_eq!(common_digest(&cluster, &[1]).await, digest, "{section}");
+        check_replay(&cluster, &format!("seed {seed}")).await;
     }
 }
 
 #[actix_rt::test]
-async fn a_mixed_cluster_agrees_whichever_release_leads() {
-    let cluster = started(161, &[&NEW, &OLD, &NEW]).await;
-    for section in sections() {
-        let found = differences(&cluster, 3, section).await;
-        assert_eq!(found.is_empty(), !is_strict(section), "{section}\n{found:#?}");
-        common_digest(&cluster, &[1, 2, 3]).await;
-    }
-    let digest = common_digest(&cluster, &[1]).await;
-    run(&cluster, 1, &OLD).await;
-    assert_eq!(common_digest(&cluster, &[1, 2, 3]).await, digest);
-
-    start_empty(&cluster, &[&OLD, &NEW]).await;
-    let returning =
-        r#"execute ["CREATE TABLE t (id)", "INSERT INTO t VALUES (1) RETURNING id; -- note"] => ok | [[1]]"#;
-    check(&cluster, 2, returning).await;
-    for section in sections().filter(|section| !section.contains("hard_heap_limit")) {
-        differences(&cluster, 2, section).await;
-        call(&cluster, 1, "/db/execute", Some(r#"["COMMIT", "PRAGMA query_only = 0"]"#)).await.unwrap();
-        common_digest(&cluster, &[1, 2]).await;
-    }
-}
-
-#[actix_rt::test]
-async fn strict_entries_are_shared_with_earlier_releases_and_replayed_by_either() {
+async fn the_examples_of_releases_with_sessions_replay_to_the_same_data() {
     let cluster = started(181, &[]).await;
-    let pairs = [&**FIRST_STRICT, &**PREVIOUS].into_iter().flat_map(|old| [[&**NEW, old], [old, &**NEW]]);
-    for [leader, follower] in pairs {
-        start_empty(&cluster, &[leader, follower]).await;
-        for section in sections() {
-            check(&cluster, 2, section).await;
+    for old in [releases::V0_4, releases::V0_5].map(released) {
+        for entries in [Entries::Lenient, Entries::Strict] {
+            start_with_entries(&cluster, &[&old], entries).await;
+            check_examples(&cluster, 1, entries).await;
+            check_replay(&cluster, &old.display().to_string()).await;
         }
+    }
+}
+
+/// The previous release writes strict entries only if it recognises that its follower applies them.
+#[actix_rt::test]
+async fn a_mixed_cluster_agrees_whichever_release_leads_and_either_replays_the_log() {
+    let cluster = started(161, &[]).await;
+    let returning = r#"execute ["CREATE TABLE returned (id)", "INSERT INTO returned VALUES (1) RETURNING id; -- note"] => ok | [[1]]"#;
+    for (leader, follower, entries) in [
+        (&**NEW, &**PREVIOUS, Entries::Strict),
+        (&**PREVIOUS, &**NEW, Entries::Strict),
+        (&**PREVIOUS, &**NEW, Entries::Lenient),
+    ] {
+        start_with_entries(&cluster, &[leader, follower], entries).await;
+        check(&cluster, 2, returning).await;
+        check_examples(&cluster, 2, entries).await;
         let digest = common_digest(&cluster, &[1, 2]).await;
         run(&cluster, 1, follower).await;
         run(&cluster, 2, leader).await;
@@ -173,9 +230,12 @@ async fn strict_entries_are_shared_with_earlier_releases_and_replayed_by_either(
 #[actix_rt::test]
 async fn both_releases_get_the_same_data_from_generated_requests() {
     let cluster = started(162, &[]).await;
-    let pairs = [&**OLD, &**PREVIOUS].into_iter().flat_map(|old| [[&**NEW, old], [old, &**NEW]]);
-    for (seed, programs) in (1..).zip(pairs) {
-        start_empty(&cluster, &programs).await;
+    for (seed, programs, entries) in [
+        (2, [&**PREVIOUS, &**NEW], Entries::Lenient),
+        (3, [&**NEW, &**PREVIOUS], Entries::Strict),
+        (4, [&**PREVIOUS, &**NEW], Entries::Strict),
+    ] {
+        start_with_entries(&cluster, &programs, entries).await;
         let mut grammar = grammar::Grammar::new(seed);
         send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
         for round in 0..30 {
@@ -190,8 +250,8 @@ async fn both_releases_get_the_same_data_from_generated_requests() {
 async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Grammar, rules: &[&'static str]) {
     for rule in rules {
         let requests = grammar.expand(rule);
-        // Skip random rowids, which the released program draws by itself, and queued writes, which can block
-        // its queue when it leads.
+        // Skip random rowids, which release 0.3 draws by itself, and queued writes, which can block its
+        // queue.
         let is_usable = |text: &&str| !text.contains("random_rowid (token)") && !text.contains("?queue");
         for request in requests.split(" >> ").filter(is_usable).map(request::Request::parse) {
             if !request.has("query") {
@@ -205,88 +265,68 @@ async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Gram
 
 #[actix_rt::test]
 async fn three_voters_agree_through_a_rolling_update_and_its_rollback() {
-    let cluster = started(169, &[]).await;
-    for old in [&**OLD, &**FIRST_STRICT, &**PREVIOUS] {
-        let mut grammar = grammar::Grammar::new(3);
-        start_empty(&cluster, &[old]).await;
-        cluster.set_members(&[1, 2, 3]);
-        for node in [2, 3] {
-            start(&cluster, node, old, Some(JoinAs::Voter)).await;
-        }
-        send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
-        check(&cluster, 1, r#"execute ["CREATE TABLE restarts (id)"] => ok"#).await;
-        for program in [&**NEW, old] {
-            for (node, other) in [(1, 2), (2, 3), (3, 1)] {
-                println!("node {node} restarts with {}", program.display());
-                cluster.stop(node);
-                until_ready(&cluster, other).await;
-                send_generated(&cluster, other, &mut grammar, &["request"; 50]).await;
-                check(&cluster, other, r#"execute ["INSERT INTO restarts VALUES (random())"] => ok"#).await;
-                start(&cluster, node, program, Some(JoinAs::Voter)).await;
-                send_generated(&cluster, node, &mut grammar, &["request"; 50]).await;
-                common_digest(&cluster, &[1, 2, 3]).await;
-            }
-        }
-        check(&cluster, 1, r#"query ["SELECT count(*) FROM restarts"] => [[6]]"#).await;
+    let cluster = started(169, &[&PREVIOUS]).await;
+    cluster.set_members(&[1, 2, 3]);
+    for node in [2, 3] {
+        start(&cluster, node, &PREVIOUS, Some(JoinAs::Voter)).await;
     }
+    let mut grammar = grammar::Grammar::new(3);
+    send_generated(&cluster, 1, &mut grammar, &["schema"]).await;
+    check(&cluster, 1, r#"execute ["CREATE TABLE restarts (id)"] => ok"#).await;
+    for program in [&**NEW, &**PREVIOUS] {
+        for (node, other) in [(1, 2), (2, 3), (3, 1)] {
+            println!("node {node} restarts with {}", program.display());
+            cluster.stop(node);
+            until_ready(&cluster, other).await;
+            send_generated(&cluster, other, &mut grammar, &["request"; 50]).await;
+            check(&cluster, other, r#"execute ["INSERT INTO restarts VALUES (random())"] => ok"#).await;
+            start(&cluster, node, program, Some(JoinAs::Voter)).await;
+            send_generated(&cluster, node, &mut grammar, &["request"; 50]).await;
+            common_digest(&cluster, &[1, 2, 3]).await;
+        }
+    }
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM restarts"] => [[6]]"#).await;
 }
 
 #[actix_rt::test]
 async fn a_node_that_rolls_back_has_the_same_data() {
-    let cluster = started(163, &[]).await;
-    for old in [&**OLD, &**PREVIOUS] {
-        start_empty(&cluster, &[&NEW, &NEW, &NEW]).await;
-        // Node 3 misses the entries, and on release 0.3 gets a snapshot in their place.
-        cluster.cut(3);
-        for section in sections() {
-            check(&cluster, 1, section).await;
-        }
-        let digest = common_digest(&cluster, &[1, 2]).await;
-        cluster.stop(2);
-        run(&cluster, 2, old).await;
-        run(&cluster, 3, old).await;
-        assert_eq!(common_digest(&cluster, &[1, 2, 3]).await, digest);
-    }
+    let cluster = started(163, &[&NEW, &NEW, &NEW]).await;
+    // Node 3 misses the entries, and gets them after its rollback.
+    cluster.cut(3);
+    check_examples(&cluster, 1, Entries::Strict).await;
+    let digest = common_digest(&cluster, &[1, 2]).await;
+    cluster.stop(2);
+    run(&cluster, 2, &PREVIOUS).await;
+    run(&cluster, 3, &PREVIOUS).await;
+    assert_eq!(common_digest(&cluster, &[1, 2, 3]).await, digest);
 }
 
 #[actix_rt::test]
-async fn a_leader_that_crashes_into_release_0_3_has_the_same_data() {
+async fn a_leader_that_crashes_into_the_previous_release_has_the_same_data() {
     let cluster = started(164, &[&NEW]).await;
-    for section in sections().filter(|section| !is_strict(section)) {
-        check(&cluster, 1, section).await;
-    }
+    check_examples(&cluster, 1, Entries::Strict).await;
     let digest = common_digest(&cluster, &[1]).await;
-    run(&cluster, 1, &OLD).await;
+    run(&cluster, 1, &PREVIOUS).await;
     assert_eq!(common_digest(&cluster, &[1]).await, digest);
     run(&cluster, 1, &NEW).await;
     check(&cluster, 1, r#"execute ["DELETE FROM s RETURNING zeroblob(17000000)"] => !exceeds"#).await;
-    run(&cluster, 1, &OLD).await;
+    run(&cluster, 1, &PREVIOUS).await;
     assert_eq!(common_digest(&cluster, &[1]).await, digest);
 }
 
 #[actix_rt::test]
-async fn until_the_release_is_finalized_a_crash_or_an_absent_follower_gives_the_same_data() {
-    let cluster = started(170, &[]).await;
-    cluster.is_finalized.set(false);
-    start_empty(&cluster, &[&NEW, &OLD]).await;
-    cluster.cut(2);
-    // After a restart, the leader does not know which release the absent follower runs.
-    run(&cluster, 1, &NEW).await;
-    let counters = r#"execute ["CREATE TABLE counted (id); INSERT INTO counted VALUES (1)"] => ok
-        execute ["INSERT INTO counted VALUES (last_insert_rowid())"] => ok"#;
+async fn entries_stay_strict_after_a_rollback() {
+    let cluster = started(183, &[&NEW]).await;
+    cluster.stop(1);
+    run(&cluster, 1, &PREVIOUS).await;
     for section in sections().filter(|section| is_strict(section)) {
-        differences(&cluster, 1, section).await;
+        check(&cluster, 1, section).await;
     }
-    check(&cluster, 1, counters).await;
-    let digest = common_digest(&cluster, &[1]).await;
-    run(&cluster, 1, &OLD).await;
-    run(&cluster, 2, &OLD).await;
-    assert_eq!(common_digest(&cluster, &[1, 2]).await, digest);
 }
 
 #[actix_rt::test]
 async fn an_endless_write_ends_on_both_releases() {
-    let cluster = started(171, &[&NEW, &OLD]).await;
+    let cluster = started(171, &[&NEW, &PREVIOUS]).await;
     let writes = r#"execute ["CREATE TABLE t (id)"] => ok
         execute ["WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i FROM n) INSERT INTO t SELECT max(i) FROM n"] => !execute timeout
         execute ["INSERT INTO t VALUES (2)"] => ok"#;
@@ -297,59 +337,31 @@ async fn an_endless_write_ends_on_both_releases() {
 
 /// The test looks for the timeout in the leader's log, since waiting for it would take over a minute.
 #[actix_rt::test]
-async fn a_write_gets_no_default_timeout_that_could_split_a_transaction_or_the_replicas() {
+async fn a_write_gets_a_default_timeout() {
     let cluster = started(180, &[]).await;
     let plain = r#"execute ["CREATE TABLE t (id)"] => ok"#;
     let transaction = r#"execute ["BEGIN", "CREATE TABLE t (id)", "COMMIT"] => ok | ok | ok"#;
-    for (follower, write, has_timeout) in [
-        (&**OLD, plain, true),
-        (&**OLDEST, plain, false),
-        (&**OLD, transaction, false),
-        (&**PREVIOUS, transaction, true),
-        (&**NEW, transaction, true),
-    ] {
+    for (follower, write) in [(&**PREVIOUS, plain), (&**PREVIOUS, transaction), (&**NEW, transaction)] {
         start_empty(&cluster, &[&NEW, follower]).await;
         check(&cluster, 1, write).await;
         let log = fs::read(cluster.volume(1).join("rqlite/raft.db")).unwrap();
-        let found = String::from_utf8_lossy(&log).contains(r#","t":6"#);
-        assert_eq!(found, has_timeout, "{}: {write}", follower.display());
+        assert!(String::from_utf8_lossy(&log).contains(r#","t":6"#), "{}: {write}", follower.display());
     }
     // A client can also override the default timeout of a script.
     check(&cluster, 1, "load?db_timeout=1ns INSERT INTO t VALUES (1), (2), (3); => !execute timeout").await;
 }
 
-#[actix_rt::test]
-async fn a_member_without_stamps_gets_time_and_random_numbers_as_literals() {
-    let cluster = started(167, &[]).await;
-    for (programs, updated) in [([&**NEW, &**OLDEST], 1), ([&**OLDEST, &**NEW], 2)] {
-        start_empty(&cluster, &programs).await;
-        let rows = async |node: u8, wanted: &str| {
-            let read =
-                async || call(&cluster, node, "/db/query?level=none", Some(r#"["SELECT * FROM t"]"#)).await;
-            cluster.wait(wanted, async || read().await.filter(|text| text.contains(wanted))).await
-        };
-        check(&cluster, 1, r#"execute ["CREATE TABLE t (a, b, c, d)"] => ok"#).await;
-        rows(2, "columns").await;
-        let writes = r#"execute ["INSERT INTO t VALUES (-random(), hex(randomblob(4)), julianday('now'), 'now')"] => ok
-            execute ["UPDATE t SET a = random()"] => !update all nodes"#;
-        check(&cluster, updated, writes).await;
-        assert_eq!(rows(1, "now").await, rows(2, "now").await);
-    }
-}
-
-/// Release 0.3 was compiled with a Go that does not know the letter U+1C89, so it refused such a parameter. The leader
+/// Release 0.3 was compiled with a Go that does not know the letter U+1C89, so it refused such a parameter. The one
 /// here is compiled with today's Go, and only serves to write the entries.
 #[actix_rt::test]
 async fn an_entry_of_release_0_3_fails_on_a_letter_that_it_did_not_know() {
-    let cluster = started(182, &[&OLD, &NEW]).await;
+    let cluster = started(182, &[&OLD]).await;
     check(&cluster, 1, r#"execute ["CREATE TABLE t (id)"] => ok"#).await;
     for (name, value) in [('\u{1c88}', 1), ('\u{1c89}', 2)] {
         let named = format!(r#"["INSERT INTO t VALUES (:{name})", {{"{name}": {value}}}]"#);
         let body = format!(r#"["INSERT INTO t VALUES (-{value})", {named}]"#);
         call(&cluster, 1, "/db/execute?transaction", Some(&body)).await.unwrap();
     }
-    check(&cluster, 1, r#"execute ["CREATE TABLE applied (id)"] => ok"#).await;
-    let read = async || call(&cluster, 2, "/db/query?level=none", Some(r#"["SELECT * FROM applied"]"#)).await;
-    cluster.wait("the last entry", async || read().await.filter(|text| text.contains("columns"))).await;
-    check(&cluster, 2, r#"query?level=none ["SELECT id FROM t ORDER BY id"] => [[-1],[1]]"#).await;
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, r#"query ["SELECT id FROM t ORDER BY id"] => [[-1],[1]]"#).await;
 }

@@ -1,6 +1,6 @@
 //! Runs one service on the nodes of a test.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -48,8 +48,6 @@ pub struct Cluster {
     /// The nodes' separate network links, or `None` if all share loopback.
     links: Option<Rc<Links>>,
     members: RefCell<Vec<u8>>,
-    /// Whether rqlited starts as if its agent had already reported the release as finalized.
-    pub is_finalized: Cell<bool>,
     /// Whether the service runs as its profile's user, instead of root.
     is_unprivileged: bool,
 }
@@ -76,7 +74,6 @@ impl Cluster {
             members,
             fixed: None,
             links: None,
-            is_finalized: Cell::new(true),
             is_unprivileged: false,
         };
         // An earlier run may have had the same addresses, and tests search the logs.
@@ -167,9 +164,6 @@ impl Cluster {
         let (uid, gid) = if self.is_unprivileged { (policy.uid, policy.gid) } else { (0, 0) };
         if self.is_unprivileged {
             chown(data, Some(uid), Some(gid)).unwrap();
-        }
-        if self.service == "rqlite" && self.is_finalized.get() && !data.join("finalized").exists() {
-            File::create(data.join("finalized")).unwrap();
         }
         let others =
             self.members.borrow().iter().filter(|other| **other != node).copied().collect::<Vec<_>>();

@@ -57,7 +57,7 @@ async fn a_load_without_room_is_refused_and_a_large_one_is_staged_by_itself() {
     let file = backup(node).await;
     node.execute("DELETE FROM kept").await;
     node.post("/db/load", file.clone()).await.unwrap();
-    // The previous release would skip the load if it replayed the log, so the load must be in a snapshot.
+    // The load must be in a snapshot, so that a start need not repeat it.
     // Only the next entry, which drops the staging table, may be outside it.
     let is_in_snapshot = async || {
         let status = get_json(cluster.ip(1), "/status").await?;

@@ -1,11 +1,9 @@
 //! Examples of the contract in `docs/reference/sql.md`.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use serde_json::json;
 
-use super::agent::Agent;
 use super::cluster::{Cluster, SECRET};
 use super::rqlite::{self, client, get_json};
 use super::sql::Node;
@@ -39,22 +37,12 @@ async fn the_examples_have_their_results_through_a_follower() {
 }
 
 #[actix_rt::test]
-async fn entries_are_strict_from_when_the_agent_reports_the_release_as_finalized() {
+async fn entries_are_strict_from_the_first_write_and_after_a_restart() {
     const COUNTERS: &str = r#"execute ["INSERT INTO t VALUES (1)"] => ok
         request ["SELECT last_insert_rowid()", "DELETE FROM t"] => [[0]] | ok"#;
-    let cluster = Rc::new(rqlite::cluster(149));
-    cluster.is_finalized.set(false);
-    cluster.set_members(&[1]);
-    Node(&cluster, 1).start(&[]).await;
+    let cluster = started(149, &[1]).await;
     Node(&cluster, 1).execute("CREATE TABLE t (id)").await;
-    let agent = Agent::start(&cluster, 1, 1);
-    agent.group().await;
-    assert_eq!(differences(&cluster, 1, COUNTERS).await.len(), 1);
-
-    agent.facts.set_finalized(true);
-    let is_strict = async || differences(&cluster, 1, COUNTERS).await.is_empty().then_some(());
-    cluster.wait("a strict entry", is_strict).await;
-    drop(agent);
+    check(&cluster, 1, COUNTERS).await;
     restart_from_snapshot(Node(&cluster, 1)).await;
     check(&cluster, 1, COUNTERS).await;
 }

@@ -12,7 +12,7 @@ use super::cluster::{Cluster, SECRET};
 const STATEMENT_LIMIT: Duration = Duration::from_secs(600);
 
 /// Returns the sections of `statements.txt`, which are independent of each other. Those headed `Strict` give
-/// their results only if no member runs an earlier release.
+/// their results only in strict entries, which the previous release writes once it is finalized.
 pub fn sections() -> impl Iterator<Item = &'static str> {
     include_str!("statements.txt").split("\n\n")
 }

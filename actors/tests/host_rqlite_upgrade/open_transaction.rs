@@ -1,13 +1,14 @@
-//! Tests databases in which a failed script has left a released rqlited inside a transaction.
+//! Tests databases in which a failed script has left the rqlited of release 0.3 or older inside a transaction.
 
 use std::fs;
-use std::time::Duration;
+use std::path::PathBuf;
+use std::time::SystemTime;
 
 use orama_policy::JoinAs;
 
 use super::cluster::Cluster;
 use super::transcript::{call, check, common_digest};
-use super::{NEW, OLD, OLDEST, launch, run, start, start_empty, started, until_ready};
+use super::{NEW, OLD, OLDEST, PREVIOUS, launch, run, start, start_empty, started, until_ready};
 
 const STUCK: &str = r#"execute ["PRAGMA foreign_keys = ON"] => ok
     execute ["CREATE TABLE a (id INTEGER PRIMARY KEY, parent REFERENCES a DEFERRABLE INITIALLY DEFERRED)"] => ok
@@ -19,13 +20,13 @@ const STUCK: &str = r#"execute ["PRAGMA foreign_keys = ON"] => ok
 async fn an_open_transaction_is_committed_on_every_node_once_an_updated_one_leads() {
     let cluster = started(165, &[&OLD, &OLD, &OLD]).await;
     check(&cluster, 1, STUCK).await;
-    // The gateway uses this request to detect that a backup would be incomplete.
-    check(&cluster, 1, r#"execute?transaction ["SELECT 1"] => !within a transaction"#).await;
-    run(&cluster, 2, &NEW).await;
-    for (path, body) in [("/snapshot", Some("")), ("/db/backup?noleader", None)] {
-        assert!(call(&cluster, 2, path, body).await.unwrap().contains("transaction open"), "{path}");
+    check(&cluster, 1, REFUSED).await;
+    for node in 1..=3 {
+        cluster.cut(node);
     }
-    run(&cluster, 1, &NEW).await;
+    for (node, program) in [(1, &**NEW), (2, &**NEW), (3, &**PREVIOUS)] {
+        run(&cluster, node, program).await;
+    }
     let repaired = r#"query ["SELECT count(*) FROM a"] => [[1]]
         execute ["INSERT INTO a VALUES (2, 9)"] => !FOREIGN KEY"#;
     check(&cluster, 1, repaired).await;
@@ -33,6 +34,23 @@ async fn an_open_transaction_is_committed_on_every_node_once_an_updated_one_lead
     cluster.stop(1);
     run(&cluster, 1, &NEW).await;
     check(&cluster, 1, repaired).await;
+}
+
+/// Only a strict entry commits a transaction that violates a deferred key, and this leader writes none.
+#[actix_rt::test]
+async fn a_node_refuses_snapshots_and_backups_while_the_transaction_is_open() {
+    let cluster = started(184, &[&OLD, &OLD]).await;
+    check(&cluster, 1, STUCK).await;
+    check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (2, 9)"] => ok"#).await;
+    cluster.cut(2);
+    run(&cluster, 1, &PREVIOUS).await;
+    run(&cluster, 2, &NEW).await;
+    for (path, body) in [("/snapshot", Some("")), ("/db/backup?noleader", None)] {
+        assert!(call(&cluster, 2, path, body).await.unwrap().contains("transaction open"), "{path}");
+    }
+    run(&cluster, 1, &NEW).await;
+    check(&cluster, 1, r#"query ["SELECT count(*) FROM a"] => [[2]]"#).await;
+    common_digest(&cluster, &[1, 2]).await;
 }
 
 #[actix_rt::test]
@@ -51,6 +69,7 @@ async fn recover(cluster: &Cluster) {
 }
 
 const TABLE: &str = r#"execute ["CREATE TABLE a (id); INSERT INTO a VALUES (0)"] => ok"#;
+const MIGRATION: &str = "load BEGIN; CREATE TABLE a (id); INSERT INTO a VALUES (0); COMMIT; => ok";
 const FAILS: &str = "load BEGIN; CREATE TABLE a (id); COMMIT; => !already exists";
 const REFUSED: &str = r#"execute?transaction ["INSERT INTO a VALUES (-1)"] => !within a transaction"#;
 const ROWS: usize = 50;
@@ -103,7 +122,7 @@ async fn rows_that_a_released_snapshot_lacks_are_restored_from_the_log() {
             check(&cluster, 1, then).await;
             cluster.stop(1);
             // The rows must also be there after a crash, and after a rollback.
-            for program in [&**NEW, &**NEW, old] {
+            for program in [&**NEW, &**NEW, &**PREVIOUS] {
                 run(&cluster, 1, program).await;
                 has_rows(&cluster, 1, rows).await;
             }
@@ -124,19 +143,21 @@ async fn the_transaction_may_have_begun_before_the_last_snapshot_with_data() {
 }
 
 #[actix_rt::test]
-async fn three_voters_keep_the_rows_through_a_rolling_update() {
+async fn three_voters_keep_the_rows_through_two_rolling_updates() {
     let cluster = started(173, &[&OLD]).await;
     cluster.set_members(&[1, 2, 3]);
     for node in [2, 3] {
         start(&cluster, node, &OLD, Some(JoinAs::Voter)).await;
     }
     get_stuck(&cluster, &[1, 2, 3]).await;
-    for node in [2, 1, 3] {
-        cluster.stop(node);
-        start(&cluster, node, &NEW, Some(JoinAs::Voter)).await;
-        check(&cluster, node, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
+    for program in [&**PREVIOUS, &**NEW] {
+        for node in [2, 1, 3] {
+            cluster.stop(node);
+            start(&cluster, node, program, Some(JoinAs::Voter)).await;
+            check(&cluster, node, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
+        }
     }
-    has_rows(&cluster, 1, ROWS + 3).await;
+    has_rows(&cluster, 1, ROWS + 6).await;
     common_digest(&cluster, &[1, 2, 3]).await;
 }
 
@@ -144,7 +165,7 @@ async fn three_voters_keep_the_rows_through_a_rolling_update() {
 async fn no_write_is_repeated_behind_a_snapshot_that_is_whole() {
     let cluster = started(174, &[&OLD]).await;
     // If this script were replayed, it would fail and leave its transaction open.
-    check(&cluster, 1, "load BEGIN; CREATE TABLE a (id); INSERT INTO a VALUES (0); COMMIT; => ok").await;
+    check(&cluster, 1, MIGRATION).await;
     insert_rows(&cluster).await;
     snapshot(&cluster, &[1], 0).await;
     for _ in 0..ROWS {
@@ -155,47 +176,74 @@ async fn no_write_is_repeated_behind_a_snapshot_that_is_whole() {
     has_rows(&cluster, 1, ROWS).await;
 }
 
-/// Backdates the snapshot, as if the node's clock had been behind the leader's when it last wrote one with
-/// data.
-fn set_back_snapshot(cluster: &Cluster, node: u8) {
+/// Returns the data file of the node's snapshot, which is named after the snapshot.
+fn snapshot_file(cluster: &Cluster, node: u8) -> PathBuf {
     let files = fs::read_dir(cluster.volume(node).join("rqlite/rsnapshots")).unwrap();
-    let data = files.map(|it| it.unwrap().path()).find(|it| it.extension().is_some_and(|it| it == "db"));
-    let data = fs::File::open(data.unwrap()).unwrap();
-    data.set_modified(data.metadata().unwrap().modified().unwrap() - Duration::from_secs(2)).unwrap();
+    files.map(|it| it.unwrap().path()).find(|it| it.extension().is_some_and(|it| it == "db")).unwrap()
+}
+
+/// Takes two snapshots and kills both nodes. That of node 2 is backdated, as if its clock had been behind the
+/// leader's when it wrote the one with data.
+async fn leave_backdated_snapshot(cluster: &Cluster, time: SystemTime) {
+    snapshot(cluster, &[1, 2], 0).await;
+    snapshot(cluster, &[1, 2], 0).await;
+    cluster.cut(2);
+    cluster.cut(1);
+    fs::File::open(snapshot_file(cluster, 2)).unwrap().set_modified(time).unwrap();
+}
+
+fn snapshots_fetched(cluster: &Cluster, node: u8) -> usize {
+    fs::read_to_string(cluster.log(node)).unwrap().matches("getting that of").count()
 }
 
 #[actix_rt::test]
 async fn a_whole_snapshot_is_neither_refused_nor_rewound_if_the_clocks_differed() {
     let cluster = started(178, &[]).await;
-    let migration = "load BEGIN; CREATE TABLE a (id); INSERT INTO a VALUES (0); COMMIT; => ok";
-    // In the last case the new release took the snapshot itself, so it knows without a leader that it is
-    // complete.
-    for (first, follower, stops_leader) in
-        [(TABLE, &**OLD, false), (migration, &**OLD, false), (migration, &**NEW, true)]
-    {
-        start_empty(&cluster, &[&OLD, follower]).await;
-        // Wait, so that the node's log reaches further back than the 2 s by which its snapshot is backdated.
-        tokio::time::sleep(Duration::from_secs(2)).await;
+    for (round, (first, leader)) in (1..).zip([(TABLE, &**PREVIOUS), (MIGRATION, &**NEW)]) {
+        start_empty(&cluster, &[&OLD, &OLD]).await;
+        let before_writes = SystemTime::now();
         check(&cluster, 1, first).await;
         check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
-        snapshot(&cluster, &[1, 2], 0).await;
-        snapshot(&cluster, &[1, 2], 0).await;
-        cluster.cut(2);
-        set_back_snapshot(&cluster, 2);
-        if stops_leader {
-            cluster.cut(1);
-            launch(&cluster, 2, &NEW, Some(JoinAs::Replica));
-            let count = r#"["SELECT count(*) FROM a"]"#;
-            let read = async || call(&cluster, 2, "/db/query?level=none", Some(count)).await;
-            cluster.wait("its rows", async || read().await.filter(|text| text.contains("[[2]]"))).await;
-            run(&cluster, 1, &OLD).await;
-        } else {
-            run(&cluster, 2, &NEW).await;
-        }
+        leave_backdated_snapshot(&cluster, before_writes).await;
+        run(&cluster, 1, leader).await;
+        run(&cluster, 2, &NEW).await;
+        assert_eq!(snapshots_fetched(&cluster, 2), round);
         check(&cluster, 1, r#"execute ["COMMIT"] => !no transaction"#).await;
         until_ready(&cluster, 2).await;
         common_digest(&cluster, &[1, 2]).await;
     }
+}
+
+#[actix_rt::test]
+async fn a_node_knows_without_a_leader_that_its_own_snapshot_is_whole() {
+    let cluster = started(185, &[&OLD, &OLD]).await;
+    let before_writes = SystemTime::now();
+    check(&cluster, 1, MIGRATION).await;
+    check(&cluster, 1, r#"execute ["INSERT INTO a VALUES (1)"] => ok"#).await;
+    cluster.cut(2);
+    run(&cluster, 1, &NEW).await;
+    run(&cluster, 2, &NEW).await;
+    leave_backdated_snapshot(&cluster, before_writes).await;
+    launch(&cluster, 2, &NEW, Some(JoinAs::Replica));
+    let count = r#"["SELECT count(*) FROM a"]"#;
+    let read = async || call(&cluster, 2, "/db/query?level=none", Some(count)).await;
+    cluster.wait("its rows", async || read().await.filter(|text| text.contains("[[2]]"))).await;
+    run(&cluster, 1, &NEW).await;
+    until_ready(&cluster, 2).await;
+    common_digest(&cluster, &[1, 2]).await;
+}
+
+#[actix_rt::test]
+async fn a_snapshot_that_is_marked_as_incomplete_is_replaced_by_the_leaders() {
+    let cluster = started(176, &[&NEW, &NEW]).await;
+    check(&cluster, 1, TABLE).await;
+    snapshot(&cluster, &[1, 2], 0).await;
+    cluster.cut(2);
+    let id = serde_json::json!(snapshot_file(&cluster, 2).file_stem().unwrap().to_str().unwrap());
+    fs::write(cluster.volume(2).join("rqlite/incomplete"), id.to_string()).unwrap();
+    run(&cluster, 2, &NEW).await;
+    assert_eq!(snapshots_fetched(&cluster, 2), 1);
+    common_digest(&cluster, &[1, 2]).await;
 }
 
 #[actix_rt::test]
@@ -216,37 +264,6 @@ async fn writes_that_followed_a_loss_on_the_released_program_stay_as_they_are() 
     check(&cluster, 1, r#"execute?transaction ["INSERT INTO a VALUES (1)"] => ok"#).await;
     run(&cluster, 1, &NEW).await;
     has_rows(&cluster, 1, 1).await;
-}
-
-#[actix_rt::test]
-async fn rows_that_no_log_has_come_from_the_nodes_that_still_run() {
-    let cluster = started(176, &[]).await;
-    // With one trailing entry no row is left in the log. Then only the leader reveals that rows are missing,
-    // and the node exits to fetch them.
-    for (trailing, fails_again) in [(10, false), (1, false), (1, true)] {
-        start_empty(&cluster, &[&OLD]).await;
-        cluster.set_members(&[1, 2, 3]);
-        for node in [2, 3] {
-            start(&cluster, node, &OLD, Some(JoinAs::Voter)).await;
-        }
-        get_stuck(&cluster, &[1, 2, 3]).await;
-        snapshot(&cluster, &[1, 2, 3], trailing).await;
-        if fails_again {
-            check(&cluster, 1, "load BEGIN; => !within a transaction").await;
-        }
-        cluster.stop(1);
-        if trailing == 1 {
-            until_ready(&cluster, 2).await;
-            exits(&cluster, 1, "exiting to get it at the next start").await;
-        }
-        start(&cluster, 1, &NEW, Some(JoinAs::Voter)).await;
-        for node in [2, 3] {
-            cluster.stop(node);
-            start(&cluster, node, &NEW, Some(JoinAs::Voter)).await;
-        }
-        has_rows(&cluster, 1, ROWS).await;
-        common_digest(&cluster, &[1, 2, 3]).await;
-    }
 }
 
 async fn exits(cluster: &Cluster, node: u8, reason: &str) {
