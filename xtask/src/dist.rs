@@ -20,7 +20,8 @@ const INPUTS: &str = concat!("oramaos-", env!("CARGO_PKG_VERSION"), "-inputs.tar
 const TOOLS: &str = concat!("oramaos-", env!("CARGO_PKG_VERSION"), "-tools.txt");
 const PARTS: &str = "share/orama/parts";
 /// Shipped beside docs/, which the CLI's hints cite.
-const DOCUMENTS: [&str; 5] = ["ARCHITECTURE.md", "CONTRIBUTING.md", "LICENSE", "README.md", "SECURITY.md"];
+const DOCUMENTS: [&str; 6] =
+    ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "README.md", "SECURITY.md"];
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "share/bash-completion/completions/orama"),
     ("zsh", "share/zsh/site-functions/_orama"),

@@ -41,7 +41,7 @@ fn an_unpacked_archive_matches_its_checksums_until_a_file_changes() {
     assert!(check(out.path(), &format!("{NAME}.tar.gz.sha256")).success());
     run(Command::new("tar").current_dir(&elsewhere).arg("-xf").arg(archive)).unwrap();
     let unpacked = elsewhere.path().join(NAME);
-    for name in ["LICENSE", "README.md", "docs/tutorial.md", "docs/runbooks/quorum-lost.md"] {
+    for name in ["CHANGELOG.md", "LICENSE", "README.md", "docs/tutorial.md", "docs/runbooks/quorum-lost.md"] {
         assert!(unpacked.join("share/doc/orama").join(name).is_file(), "{name}");
     }
     let disk = unpacked.join(DISK).metadata().unwrap();
