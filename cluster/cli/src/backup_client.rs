@@ -13,11 +13,6 @@ use crate::{suggest, text};
 
 pub fn refused(doing: &str) -> impl Fn(CallError) -> Failure {
     move |error| match error {
-        CallError::Status { status: 404 | 405, .. } => error.with_next(
-            doing,
-            Exit::Failed,
-            "update the gateway: this version backs up only the registry",
-        ),
         CallError::Status { status: 400 | 409, .. } => error.with_next(doing, Exit::Failed, &see_status()),
         error => error.into_failure(doing),
     }

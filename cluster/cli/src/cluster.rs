@@ -9,7 +9,7 @@ use orama_protocol::cluster::{CLUSTER_NAME_RULE, is_cluster_name};
 
 pub use self::check::follow_owner;
 use crate::backup::{self, BackupArgs, RestoreArgs};
-use crate::cluster_name::{is_unsupported, rename};
+use crate::cluster_name::rename;
 use crate::connection::Connection;
 use crate::consent::Consent;
 use crate::failure::Failure;
@@ -80,15 +80,8 @@ pub fn run(command: ClusterCommand, connection: &Connection, output: &Output) ->
         ClusterCommand::Rotate(args) => rotate::run(&args, connection, output),
         ClusterCommand::Rename { name } => {
             let gateway = connection.with_key()?;
-            let body = rename(&gateway, &name).map_err(|error| {
-                let (unsupported, failure) =
-                    (is_unsupported(&error), error.into_failure("cannot rename the cluster"));
-                if unsupported {
-                    failure.next("update the gateway: this version has no cluster names")
-                } else {
-                    failure
-                }
-            })?;
+            let body =
+                rename(&gateway, &name).map_err(|error| error.into_failure("cannot rename the cluster"))?;
             output.pass(&body, || format!("cluster {} is now named {name}", gateway.cluster()));
             Ok(())
         }

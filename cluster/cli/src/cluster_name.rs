@@ -9,15 +9,9 @@ pub fn rename(gateway: &Gateway, name: &str) -> Result<Vec<u8>, CallError> {
     gateway.post(CLUSTER_NAME_PATH, &ClusterName { name: name.to_owned() })
 }
 
-pub fn is_unsupported(error: &CallError) -> bool {
-    matches!(error, CallError::Status { status: 404 | 405, .. })
-}
-
 /// Names a new cluster after its environment. The cluster works without a name, so a failure is only a warning.
 pub fn name_new(gateway: &Gateway, name: &str, output: &Output) {
-    if let Err(error) = rename(gateway, name)
-        && !is_unsupported(&error)
-    {
+    if let Err(error) = rename(gateway, name) {
         let retry = crate::suggest::command(&["cluster", "rename", name]);
         output.warning(&format!(
             "{}; retry with `{retry}`",

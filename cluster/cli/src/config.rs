@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use orama_config::settings::{Change, Document, Scope, Settings, SettingsError};
-use orama_protocol::agent::Status;
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::statement::{Body as _, ClusterStatements, Delivery, OwnerStatement};
 use orama_release::Hash;
@@ -28,7 +27,7 @@ use crate::gateway::{Gateway, PATIENCE};
 use crate::output::Output;
 use crate::selection::{Node, address_of};
 use crate::wait::Wait;
-use crate::wallet::{Verifiers, Wallet, WalletArgs};
+use crate::wallet::{Wallet, WalletArgs};
 use crate::{bounded, fleet, statement, text};
 
 /// With its comments, which are not sent.
@@ -295,60 +294,8 @@ pub fn replace_node(
 
 /// The unsigned statement that makes `after` the cluster's next settings.
 pub fn draft(state: &ClusterStatements, after: &Document) -> Result<OwnerStatement, Failure> {
-    /// Release 0.4 cannot read stored settings with more secrets than this.
-    const OLD_LIMIT_BYTES: usize = 4096;
     let number = statement::position(state, Document::KIND)?.0;
-    let draft = after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)?;
-    let is_large =
-        |it: &OwnerStatement| it.secret.as_ref().is_some_and(|it| it.expose().len() > OLD_LIMIT_BYTES);
-    if is_large(&draft) && may_roll_back(state) && !state.latest(Document::KIND).is_some_and(is_large) {
-        return Err(Failure::new(
-            Exit::Failed,
-            "cannot store over 4 KiB of secrets while a node may roll back",
-        )
-        .next("start all nodes, and run `orama release finalize` first"));
-    }
-    let is_beyond_already = state.latest(Document::KIND).and_then(beyond_release_0_5).is_some();
-    match beyond_release_0_5(&draft).filter(|_| may_roll_back(state) && !is_beyond_already) {
-        Some(what) => {
-            Err(Failure::new(Exit::Failed, format!("cannot store {what} while a node may roll back"))
-                .next("start all nodes, and run `orama release finalize` first"))
-        }
-        None => Ok(draft),
-    }
-}
-
-/// Returns what that release could not read in these settings.
-fn beyond_release_0_5(settings: &OwnerStatement) -> Option<&'static str> {
-    let credentials = Document::of(settings).unwrap_or_default().credentials();
-    let credentials = || credentials.values().flatten().flat_map(|values| values.iter());
-    [
-        (settings.body.len() > 32 << 10, "over 32 KiB of settings"),
-        (settings.secret.as_ref().is_some_and(|it| it.expose().len() > 12 << 10), "over 12 KiB of secrets"),
-        (credentials().any(|(name, _)| name.len() > 32), "a credential with a name of over 32 characters"),
-        (
-            credentials().any(|(_, it)| orama_policy::is_encoded_credential(it)),
-            "a binary or empty credential",
-        ),
-    ]
-    .into_iter()
-    .find_map(|(is_so, what)| is_so.then_some(what))
-}
-
-/// Whether any node may return to an earlier release, or has not said so.
-pub fn may_roll_back(state: &ClusterStatements) -> bool {
-    !state.silent.is_empty()
-        || state.nodes.values().any(|node| node.release.as_ref().is_none_or(|it| it.can_roll_back))
-}
-
-/// Returns a node that runs release 0.5 or older, which it shows by reporting nothing about its services' own data.
-pub fn older_node(gateway: &Gateway, state: &ClusterStatements) -> Option<String> {
-    let is_older = |node_id: &&String| {
-        let status = gateway.get(&format!("/v1/node/status?node_id={node_id}")).ok();
-        let status = status.and_then(|body| serde_json::from_slice::<Status>(&body).ok());
-        status.is_some_and(|it| it.own_data.is_none() && !it.is_locked())
-    };
-    state.nodes.keys().find(is_older).map(|node_id| text::printable(node_id, 64))
+    after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)
 }
 
 impl Proposal {
@@ -374,21 +321,11 @@ impl Proposal {
         output: &Output,
     ) -> Result<Self, Failure> {
         let draft = draft(&state, &after)?;
-        if let Some((what, node)) =
-            beyond_release_0_5(&draft).and_then(|what| Some((what, older_node(&gateway, &state)?)))
-        {
-            return Err(Failure::new(
-                Exit::Failed,
-                format!("cannot store {what}: {node} runs an older release"),
-            )
-            .next("update all nodes first"));
-        }
         let before = document(&state)?;
         homes::check(&gateway, &state, [&before, &after])?;
         let (changes, new) = (before.changes(&after), after.lenient().0);
         warnings::doubtful_values(&new, output);
         warnings::unknown_names(&after, &state, output);
-        warnings::first_credential([&before, &after], &state, output);
         let review = Review::new(&gateway, &state, [&before, &after], changes.is_empty(), output)?;
         Ok(Self { gateway, state, changes, review, draft })
     }
@@ -452,13 +389,7 @@ impl Proposal {
     ) -> Result<OwnerStatement, Failure> {
         let draft = self.draft.clone();
         let Some(owner) = statement::position(&self.state, Document::KIND)?.1 else { return Ok(draft) };
-        statement::signed(
-            draft,
-            Wallet::find_once(args, wallet)?,
-            &owner,
-            Verifiers::Cluster(&self.gateway),
-            output,
-        )
+        statement::signed(draft, Wallet::find_once(args, wallet)?, &owner, Some(&self.gateway), output)
     }
 }
 

@@ -103,20 +103,7 @@ fn open_first(gateway: &Gateway, request: &ConnectRequest) -> Result<Tunnel, Fai
     loop {
         match Tunnel::open(gateway, request) {
             Err(CallError::Status { status: 503, .. }) if wait.again(&step) => {}
-            opened => return checked(request, opened),
-        }
-    }
-}
-
-/// Returns the tunnel only if it leads to the node that the request names. Nothing has been sent through it yet.
-fn checked(request: &ConnectRequest, opened: Result<Tunnel, CallError>) -> Result<Tunnel, Failure> {
-    let tunnel = opened.map_err(|error| refused(request, error))?;
-    match request.node_id.as_ref().filter(|wanted| **wanted != tunnel.connected.node_id) {
-        None => Ok(tunnel),
-        Some(wanted) => {
-            let what =
-                format!("cannot connect to {} on {wanted}: the gateway chose another node", request.service);
-            Err(Failure::new(Exit::Failed, printable(&what, 200)).next("update the cluster to use --node"))
+            opened => return opened.map_err(|error| refused(request, error)),
         }
     }
 }
@@ -139,12 +126,9 @@ fn refused(request: &ConnectRequest, error: CallError) -> Failure {
     let CallError::Status { status, .. } = error else { return error.into_failure(&doing) };
     let placement = suggest::command(&["service", "status"]);
     let (exit, next) = match status {
-        400 if request.node_id.is_some() => {
-            (Exit::Usage, "correct the name, or --port; --node needs an updated cluster".to_owned())
-        }
         400 => (Exit::Usage, "correct the name, or --port".to_owned()),
         403 => (Exit::Unauthorized, "ask the cluster's owner for a credential with the role own".into()),
-        404 => (Exit::NotFound, format!("see `{placement}`; connect needs a self-hosted, updated cluster")),
+        404 => (Exit::NotFound, format!("see `{placement}`; connect needs a self-hosted cluster")),
         409 => (
             Exit::Usage,
             "add the port to [network] or `tcp_bind` in its profile, unless it is the cluster's own".into(),

@@ -1,7 +1,7 @@
 //! Environments: a name for one cluster, with its gateway URLs, certificate, credential, wallet and node files.
 //!
 //! Each has a folder, `env/NAME` in the configuration folder; `default` uses the configuration folder itself, where
-//! earlier releases look. Commands on different environments never write the same settings file.
+//! release 0.6 looks. Commands on different environments never write the same settings file.
 
 pub mod active;
 mod exported;
@@ -45,7 +45,7 @@ pub struct Settings {
     /// The wallet to use if no flag or variable names one.
     pub keystore: Option<PathBuf>,
     pub password_file: Option<PathBuf>,
-    /// A wallet of another kind. A keystore stays in its own field, where earlier releases look.
+    /// A wallet of another kind. A keystore stays in its own field, where release 0.6 looks.
     pub signer: Option<WalletChoice>,
 }
 

@@ -52,7 +52,7 @@ fn remember_gateways(report: &FleetReport, gateway: &Gateway) {
     }
 }
 
-/// The ages of the running releases, from a report as received; none from older gateways.
+/// The ages of the running releases, from a report as received.
 pub fn ages(body: &[u8]) -> Vec<ReleaseAge> {
     #[derive(serde::Deserialize)]
     struct Ages {
@@ -66,7 +66,7 @@ pub fn age_lines(ages: &[ReleaseAge]) -> String {
     ages.iter().map(|age| printable(&age.line(), 300) + "\n").collect()
 }
 
-/// The nodes that serve unreplicated data, from a report as received; none from older gateways.
+/// The nodes that serve unreplicated data, from a report as received.
 pub fn data_nodes(body: &[u8]) -> Vec<DataNode> {
     #[derive(serde::Deserialize)]
     struct Data {
@@ -81,7 +81,7 @@ pub fn footer(body: &[u8]) -> String {
     data + &age_lines(&ages(body))
 }
 
-/// The cluster's own name, which older gateways do not report, and how this machine reaches it.
+/// The cluster's own name, if the report has it, and how this machine reaches it.
 pub fn title(report: &FleetReport, route: &str) -> String {
     match &report.cluster {
         Some(cluster) => format!("cluster {} via {route}", printable(&cluster.name, 64)),
@@ -103,7 +103,7 @@ pub fn named_alarms(report: &FleetReport) -> impl Iterator<Item = String> {
         .map(|need| format!("ALARM: {}", on_this_cluster(&printable(&need.what, 1000))))
 }
 
-/// Whether the running release is final, as one line; nothing from older gateways.
+/// Whether the running release is final, as one line.
 pub fn finalization(report: &FleetReport) -> String {
     let line = |state: String| format!("{}\n", on_this_cluster(&printable(&state, 300)));
     report.finalization.as_ref().map(ToString::to_string).map(line).unwrap_or_default()

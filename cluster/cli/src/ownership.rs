@@ -8,7 +8,7 @@ use orama_wallet::statement::Certificate;
 
 use crate::agent::{NodeAgent, failure};
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway};
+use crate::gateway::{self, Gateway};
 use crate::output::Output;
 use crate::wallet::Wallet;
 
@@ -23,12 +23,8 @@ pub fn successions_at(gateway: &Gateway) -> Result<Option<String>, Failure> {
     if !gateway.uses_tls() {
         return Ok(None);
     }
-    match gateway.get(OWNER_PATH).and_then(|body| gateway::decode::<Successions>(OWNER_PATH, &body)) {
-        Ok(answer) => Ok(answer.successions),
-        // An older gateway, which asks for a key before it looks for the route.
-        Err(CallError::Status { status: 401 | 404 | 405, .. }) => Ok(None),
-        Err(error) => Err(error.into_failure("cannot ask the gateway who owns the cluster")),
-    }
+    let answer: Successions = gateway.read(OWNER_PATH, "cannot ask the gateway who owns the cluster")?;
+    Ok(answer.successions)
 }
 
 /// The owner as an unlocked node knows it.
@@ -38,11 +34,8 @@ pub fn at_node(agent: &NodeAgent, wallet: &Address) -> Result<Owner, Failure> {
 
 /// Unverified. `None` before the first succession.
 pub fn successions_at_node(agent: &NodeAgent) -> Result<Option<String>, Failure> {
-    match agent.statements() {
-        Ok(report) => Ok(report.statements.into_iter().find(|held| held.kind == KIND).map(|held| held.body)),
-        Err(CallError::Status { status: 404, .. }) => Ok(None),
-        Err(error) => Err(failure(error, "cannot ask the node who owns it")),
-    }
+    let report = agent.statements().map_err(|error| failure(error, "cannot ask the node who owns it"))?;
+    Ok(report.statements.into_iter().find(|held| held.kind == KIND).map(|held| held.body))
 }
 
 pub fn following(wallet: Address, successions: Option<&str>) -> Result<Owner, Failure> {

@@ -140,7 +140,7 @@ pub fn after_dismissals<'a>(
     wallet: &dyn Fn() -> Result<&'a Wallet, Failure>,
     output: &Output,
 ) -> Result<(), Failure> {
-    // Older agents have no survey, and recover by themselves.
+    // Without a survey the agents recover by themselves, only later.
     let Some(entry) = Entry::of_files(at, output)? else { return Ok(()) };
     let Ok(survey) = entry.survey() else { return Ok(()) };
     fork::check_registry_can_elect(&survey)?;

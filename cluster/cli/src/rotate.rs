@@ -27,7 +27,7 @@ use crate::output::Output;
 use crate::suggest;
 use crate::text::{self, printable};
 use crate::wait::Wait;
-use crate::wallet::{Verifiers, Wallet, WalletArgs};
+use crate::wallet::{Wallet, WalletArgs};
 
 /// For a confirmation.
 pub const CONSEQUENCE: &str = "the cluster secret is replaced: services restart with new passwords, Olric is emptied, \
@@ -168,9 +168,6 @@ fn poll(gateway: &Gateway) -> Result<RotationState, CallError> {
 
 fn failed(error: CallError) -> Failure {
     match error {
-        CallError::Status { status: 404 | 405, .. } => {
-            error.with_next(DOING, Exit::Failed, "update the cluster: this release has no rotation")
-        }
         CallError::Status { status: 409, .. } => {
             error.with_next(DOING, Exit::Failed, "no rotation has begun; run the command again")
         }
@@ -237,8 +234,7 @@ impl Cluster {
 
     /// The new credentials are on this machine's disk before the cluster hears of them.
     fn begin(&self, plan: &Plan, wallet: &WalletArgs, output: &Output) -> Result<Access, Failure> {
-        let (request, mut access) =
-            plan.sign(&Wallet::find(wallet)?, Verifiers::Cluster(&self.gateway), output)?;
+        let (request, mut access) = plan.sign(&Wallet::find(wallet)?, &self.gateway, output)?;
         access.cause.clone_from(&self.cause);
         // A rotation whose credentials are in use is followed no further, or it could be taken for this one.
         let in_use = |earlier: &Access| earlier.sha256().ok() == self.gateway.own().map(|(_, pin)| pin);

@@ -353,9 +353,7 @@ impl Cluster {
         if found.is_empty() {
             let what =
                 format!("cannot find the service {}: no selected node reports it", printable(name, 64));
-            return Err(Failure::new(Exit::NotFound, what).next(
-                "`orama service status` lists the services; nodes on an older release need an update",
-            ));
+            return Err(Failure::new(Exit::NotFound, what).next("`orama service status` lists the services"));
         }
         Ok(found)
     }

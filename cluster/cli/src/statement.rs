@@ -4,7 +4,6 @@
 use std::cell::OnceCell;
 
 use orama_config::statement::{Authority, BodyError, draft};
-use orama_protocol::errors::ErrorCode;
 use orama_protocol::statement::{
     AGENT_STATEMENT_PATH, Body, ClusterStatements, Delivery, NodeStatements, OwnerStatement, STATEMENT_PATH,
     STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
@@ -17,7 +16,7 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway};
 use crate::output::Output;
 use crate::text;
-use crate::wallet::{Verifiers, Wallet, WalletArgs};
+use crate::wallet::{Wallet, WalletArgs};
 
 /// The latest statements without their secrets, and which nodes have them.
 pub fn state(gateway: &Gateway) -> Result<ClusterStatements, Failure> {
@@ -30,13 +29,9 @@ pub fn state_with_secrets(gateway: &Gateway) -> Result<ClusterStatements, Failur
 }
 
 fn read_state(answer: Result<Vec<u8>, CallError>) -> Result<ClusterStatements, Failure> {
-    const DOING: &str = "cannot read the owner's statements";
-    answer.and_then(|body| gateway::decode(STATEMENTS_PATH, &body)).map_err(|error| match error {
-        CallError::Status { status: 404 | 405, .. } => {
-            error.with_next(DOING, Exit::Failed, "update the gateway: this version has none")
-        }
-        error => error.into_failure(DOING),
-    })
+    answer
+        .and_then(|body| gateway::decode(STATEMENTS_PATH, &body))
+        .map_err(|error| error.into_failure("cannot read the owner's statements"))
 }
 
 /// `None` if the nodes trust the gateway.
@@ -96,7 +91,7 @@ pub(crate) fn sign_draft<'a>(
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
     match owner {
-        Some(owner) => signed(statement, wallet()?, &owner, Verifiers::Cluster(gateway), output),
+        Some(owner) => signed(statement, wallet()?, &owner, Some(gateway), output),
         None => Ok(statement),
     }
 }
@@ -125,10 +120,6 @@ pub fn send(gateway: &Gateway, statement: &OwnerStatement) -> Result<Delivery, F
     let answer =
         gateway.post(STATEMENT_PATH, statement).and_then(|body| gateway::decode(STATEMENT_PATH, &body));
     answer.map_err(|error| match error {
-        // Released gateways do not say which conflict it is.
-        CallError::Status { code: ErrorCode::Conflict, .. } => {
-            error.with_next(&doing, Exit::Failed, ErrorCode::StatementOutdated.next_step())
-        }
         CallError::Status { status: 400, .. } => {
             error.with_next(&doing, Exit::Failed, "check that the cluster's release is as new as this CLI")
         }
@@ -172,7 +163,7 @@ pub fn sign_for<B: Body>(
     }
     let sequence = Authority::of(Some(owner.clone()), Some(&cluster)).next_sequence(earlier, []);
     let unsigned = draft(&cluster, sequence, body).map_err(unwritable)?;
-    signed(unsigned, wallet, &owner, Verifiers::Nodes(agents), output)
+    signed(unsigned, wallet, &owner, None, output)
 }
 
 pub fn deliver(agent: &NodeAgent, statement: &OwnerStatement) -> Result<(), CallError> {
@@ -194,18 +185,27 @@ fn new_cluster_id() -> Result<String, Failure> {
     Ok(orama_protocol::hex(&random::<8>()?))
 }
 
+/// `gateway` is the one that gets the statement, if any.
 pub fn signed(
     mut statement: OwnerStatement,
     wallet: &Wallet,
     owner: &Owner,
-    verifiers: Verifiers,
+    gateway: Option<&Gateway>,
     output: &Output,
 ) -> Result<OwnerStatement, Failure> {
+    if let Some(gateway) = gateway {
+        check_may_sign(gateway)?;
+    }
     let OwnerStatement { kind, sequence, cluster, .. } = &statement;
     output.progress(&format!("signing {kind} statement {sequence} for the cluster with id {cluster}"));
-    let signatures = wallet.signatures_for(owner, &statement.text(), verifiers)?;
+    let signatures = wallet.signatures_for(owner, &statement.text())?;
     statement.signatures.extend(signatures.iter().map(ToString::to_string));
     Ok(statement)
+}
+
+/// Nothing is signed for a gateway to which it could not be sent.
+pub fn check_may_sign(gateway: &Gateway) -> Result<(), Failure> {
+    gateway.check_unambiguous().map_err(|error| error.into_failure("cannot sign"))
 }
 
 fn owner(reported: Option<&str>) -> Result<Option<Address>, Failure> {
@@ -216,4 +216,24 @@ fn owner(reported: Option<&str>) -> Result<Option<Address>, Failure> {
         })
     };
     reported.map(parse).transpose()
+}
+
+#[cfg(test)]
+mod tests {
+    use orama_protocol::finalize::Finalize;
+    use orama_wallet::SecretKey;
+
+    use super::*;
+    use crate::gateway::Trust;
+
+    #[test]
+    fn nothing_is_signed_while_two_clusters_are_selected() {
+        let gateway = Gateway::new("http://127.0.0.1:1", Trust::System, None).ok().unwrap();
+        let gateway = gateway.selected_as("a".into(), Some("a or b".into()));
+        let wallet = Wallet::from(SecretKey::from_bytes(&[1; 32]).unwrap());
+        let owner = Owner::from(wallet.address().unwrap());
+        let statement = draft("id", 1, &Finalize { release: "2".into() }).unwrap();
+        let signed = signed(statement, &wallet, &owner, Some(&gateway), &Output::new(false));
+        assert!(signed.is_err_and(|failure| failure.what().contains("two clusters are selected")));
+    }
 }

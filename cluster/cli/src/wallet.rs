@@ -11,7 +11,6 @@ mod password;
 mod rw;
 mod sealing;
 mod socket;
-mod summary;
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
@@ -29,7 +28,6 @@ use self::cosign::Cosigners;
 use self::desktop::Desktop;
 use self::keyring::Keyring;
 pub use self::sealing::SealingKey;
-pub use self::summary::Verifiers;
 use crate::bounded;
 use crate::environment::{Environment, WalletChoice};
 use crate::failure::{Exit, Failure};
@@ -127,13 +125,10 @@ impl Wallet {
         }
     }
 
-    /// Signs the text or its summary. A keystore has no limit, and every release verifies the whole text.
-    fn approve(&self, text: &str, verifiers: Verifiers) -> Result<Signature, Failure> {
-        if let Verifiers::Gateway(gateway) | Verifiers::Cluster(gateway) = verifiers {
-            gateway.check_unambiguous().map_err(|error| error.into_failure("cannot sign"))?;
-        }
+    /// Signs the text, or its summary if it is too long for a hardware wallet. A keystore has no limit.
+    fn approve(&self, text: &str) -> Result<Signature, Failure> {
         if !matches!(self.signer, Signer::Keystore(_))
-            && let Some(summary) = verifiers.summary(text)?
+            && let Some(summary) = orama_wallet::summary(text)
         {
             external::show_whole(text);
             return self.sign(&summary).map(Signature::over_summary);
@@ -173,12 +168,8 @@ impl Wallet {
 
     /// Signs, and fails unless this is that wallet. For an owner who may have several, see [`Self::sign_for`].
     pub fn sign_as(&self, owner: &Address, text: &str) -> Result<Signature, Failure> {
-        self.approve_as(owner, text, Verifiers::Any)
-    }
-
-    fn approve_as(&self, owner: &Address, text: &str, verifiers: Verifiers) -> Result<Signature, Failure> {
         self.expect_owner(owner)?;
-        let signature = self.approve(text, verifiers)?;
+        let signature = self.approve(text)?;
         signature.verify(text, owner).map_err(|error| not_the_owner(&orama_failure::chain(&error)))?;
         Ok(signature)
     }

@@ -18,7 +18,7 @@ use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::statement;
 use crate::text::{printable, printable_lines};
-use crate::wallet::{Verifiers, Wallet};
+use crate::wallet::Wallet;
 
 /// Returns the services that the new cluster still lacks. One that it already has stays as it is. Without `consent`, as
 /// in a rehearsal, nothing is added.
@@ -41,7 +41,7 @@ pub fn restore(
             .for_each(|name| output.warning(&format!("a rehearsal does not add {name}, and skips its data")));
         return Ok(lacking.into_keys().collect());
     };
-    let (release, address) = (declarations::release(gateway, &state, &before)?, wallet.address()?);
+    let (release, address) = (declarations::release(gateway, &state)?, wallet.address()?);
     let mut policies = homes::policies(gateway, &state, output);
     // They may come after each other.
     let policy =
@@ -77,7 +77,7 @@ pub fn restore(
     }
     let mut draft = config::draft(&state, &after)?;
     if let Some(owner) = statement::position(&state, Document::KIND)?.1 {
-        draft = statement::signed(draft, wallet, &owner, Verifiers::Cluster(gateway), output)?;
+        draft = statement::signed(draft, wallet, &owner, Some(gateway), output)?;
     }
     // Their credentials come later, with those of the other services.
     declarations::await_listed(gateway, &statement::send(gateway, &draft)?, &names)?;

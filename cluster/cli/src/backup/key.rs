@@ -12,7 +12,7 @@ use crate::backup_client::{owner, status};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
-use crate::wallet::{SealingKey, Verifiers, Wallet, WalletArgs};
+use crate::wallet::{SealingKey, Wallet, WalletArgs};
 use crate::{statement, text};
 
 pub fn init(rotate: bool, wallet: &WalletArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
@@ -64,10 +64,7 @@ pub fn replace_key(gateway: &Gateway, wallet: &Wallet, output: &Output) -> Resul
     };
     // Signed even where the nodes ask for no signature: a restore trusts nothing else.
     let (draft, _) = statement::following(&state, &key)?;
-    statement::send(
-        gateway,
-        &statement::signed(draft, wallet, &owner, Verifiers::Cluster(gateway), output)?,
-    )?;
+    statement::send(gateway, &statement::signed(draft, wallet, &owner, Some(gateway), output)?)?;
     if status(gateway)?.recipient.as_ref() != Some(&key.recipient) {
         return Err(Failure::new(Exit::Failed, "cannot set the backup key: the gateway does not use it")
             .next("use the wallet that the gateway's [owner] section names"));

@@ -30,7 +30,7 @@ use crate::gateway::{CallError, Gateway};
 use crate::node::several;
 use crate::output::Output;
 use crate::wait::Wait;
-use crate::wallet::{Verifiers, Wallet};
+use crate::wallet::Wallet;
 use crate::{statement, suggest, text};
 
 pub const REPLACES_REGISTRY: &str =
@@ -215,7 +215,7 @@ fn sign(
     order.challenge = found.challenge;
     let draft = orama_config::statement::draft(&cluster, 1, order).map_err(statement::unwritable)?;
     match owner {
-        Some(owner) => statement::signed(draft, wallet, &owner, Verifiers::Gateway(gateway), output),
+        Some(owner) => statement::signed(draft, wallet, &owner, Some(gateway), output),
         None => Ok(draft),
     }
 }

@@ -24,7 +24,7 @@ use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::selection::address_of;
 use crate::text::printable;
-use crate::wallet::{Verifiers, Wallet};
+use crate::wallet::Wallet;
 use crate::{config, statement};
 
 /// What the restore of a whole backup brings back beside the credentials. A restore of some parts brings back none of
@@ -70,25 +70,13 @@ impl Inheritance {
         let revisions = Former::of(dump, &chosen.backup, wallet).map(revise).unwrap_or_default();
         policies.extend(revisions.values().map(|revision| revision.policy().clone()));
         let (mut stable_secrets, used) = stable_secrets(parts, &policies);
-        let named = printable(&Vec::from_iter(used.iter().map(String::as_str)).join(", "), 500);
         if first_secret(dump).is_none() {
             stable_secrets.clear();
             if !used.is_empty() {
+                let named = printable(&Vec::from_iter(used.iter().map(String::as_str)).join(", "), 500);
                 output.warning(&format!(
                     "the backup is too old to have the stable secret of {named}; data that was encrypted with it will not open"
                 ));
-            }
-        } else if !stable_secrets.is_empty()
-            && (config::may_roll_back(&state) || config::older_node(gateway, &state).is_some())
-        {
-            // Release 0.5 ignores inherited secrets. Its services would encrypt data with the derived ones, and
-            // could not read that data once an update made them use the inherited ones.
-            stable_secrets.clear();
-            if !used.is_empty() {
-                let what =
-                    format!("cannot restore the stable secret of {named}: a node may run an older release");
-                return Err(Failure::new(Exit::Failed, what)
-                    .next("start and update all nodes, and run `orama release finalize` first"));
             }
         }
         Ok(Self { homes, stable_secrets, used_secrets: used, revisions, pinned })
@@ -124,15 +112,12 @@ impl Inheritance {
                 Failure::new(Exit::Failed, format!("cannot restore the profile of {name}: {error}"))
             })?;
         }
-        let has_records = !self.homes.is_empty() && config::older_node(gateway, state).is_none();
         for (name, home) in self.homes.iter().map(|(name, home)| (name, node_id(*home))) {
             if !self.pinned.contains(name) {
                 document = homes::placed_on(document, name, &[&home], state)?;
             }
-            if has_records {
-                let generation = statement::position(state, Document::KIND)?.0;
-                document = document.with_home(name, &homes::record(gateway, &home, generation)?);
-            }
+            let generation = statement::position(state, Document::KIND)?.0;
+            document = document.with_home(name, &homes::record(gateway, &home, generation)?);
         }
         Ok(document)
     }
@@ -248,7 +233,7 @@ pub fn take_over(
     }
     let mut draft = config::draft(&state, &after)?;
     if let Some(owner) = statement::position(&state, Document::KIND)?.1 {
-        draft = statement::signed(draft, wallet, &owner, Verifiers::Cluster(gateway), output)?;
+        draft = statement::signed(draft, wallet, &owner, Some(gateway), output)?;
     }
     statement::send(gateway, &draft)?;
     // A node takes the data for the generation that it knows.

@@ -21,7 +21,7 @@ use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::statement;
 use crate::text::printable;
-use crate::wallet::{Verifiers, Wallet, WalletArgs};
+use crate::wallet::{Wallet, WalletArgs};
 
 const DOING: &str = "cannot make a checkpoint";
 
@@ -50,13 +50,7 @@ pub fn run(args: &CheckpointArgs, gateway: &Gateway, output: &Output) -> Result<
     args.consent
         .ask(&format!("{added} removed machines can never join again: the former {}", ids.join(", ")))?;
     let unsigned = draft(&state.cluster, sequence, &checkpoint).map_err(statement::unwritable)?;
-    let signed = statement::signed(
-        unsigned,
-        &Wallet::find(&args.wallet)?,
-        &owner,
-        Verifiers::Cluster(gateway),
-        output,
-    )?;
+    let signed = statement::signed(unsigned, &Wallet::find(&args.wallet)?, &owner, Some(gateway), output)?;
     statement::send(gateway, &signed)?;
     output.answer(
         &json!({ "added": added, "machines": machines, "sequence": sequence }),

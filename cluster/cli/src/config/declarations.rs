@@ -9,8 +9,8 @@ use orama_policy::Policy;
 use orama_protocol::profiles::ReleaseProfile;
 use orama_protocol::statement::{ClusterStatements, Delivery};
 
+use super::progress;
 use super::services::{holders, release_profile};
-use super::{may_roll_back, older_node, progress};
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::text::printable;
@@ -26,24 +26,14 @@ pub fn of(settings: &Document) -> Result<BTreeMap<String, Declaration>, Failure>
     })
 }
 
-/// Returns any profile of the nodes' release, for its sets and signers. It fails while a node may run a release that
-/// ignores declarations: that node would neither run the service nor guard its data.
-pub fn release(
-    gateway: &Gateway,
-    state: &ClusterStatements,
-    current: &Document,
-) -> Result<ReleaseProfile, Failure> {
-    let is_known =
-        !of(current)?.is_empty() || !(may_roll_back(state) || older_node(gateway, state).is_some());
+/// Returns any profile of the nodes' release, for its sets and signers.
+pub fn release(gateway: &Gateway, state: &ClusterStatements) -> Result<ReleaseProfile, Failure> {
     let any = state.nodes.iter().find_map(|(id, node)| Some((id, node.profiles.keys().next()?)));
-    match any.filter(|_| is_known) {
-        Some((id, name)) => release_profile(gateway, id, name),
-        None => Err(Failure::new(
-            Exit::Failed,
-            "cannot add the first service while a node may run an older release",
-        )
-        .next("start and update all nodes, and run `orama release finalize` first")),
-    }
+    let Some((id, name)) = any else {
+        return Err(Failure::new(Exit::Failed, "cannot read the release's profiles: no node reports any")
+            .next("see `orama status`, and try again"));
+    };
+    release_profile(gateway, id, name)
 }
 
 /// Waits until the nodes that have got the settings list these services, even if one cannot start yet.

@@ -10,21 +10,15 @@ use serde_json::json;
 
 use super::{Part, Proposal, base, lines, verified};
 use crate::failure::{Exit, Failure};
-use crate::gateway::{self, CallError, Gateway};
+use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::{statement, suggest, text};
 
 /// Oldest first.
 fn revisions(gateway: &Gateway) -> Result<Vec<Revision>, Failure> {
-    const DOING: &str = "cannot read the history of the settings";
-    let read = gateway.get(SETTINGS_HISTORY_PATH);
-    match read.and_then(|body| gateway::decode::<SettingsHistory>(SETTINGS_HISTORY_PATH, &body)) {
-        Ok(history) => Ok(history.revisions),
-        Err(error @ CallError::Status { status: 404 | 405, .. }) => {
-            Err(error.with_next(DOING, Exit::Failed, "update the gateway: this version keeps none"))
-        }
-        Err(error) => Err(error.into_failure(DOING)),
-    }
+    let history: SettingsHistory =
+        gateway.read(SETTINGS_HISTORY_PATH, "cannot read the history of the settings")?;
+    Ok(history.revisions)
 }
 
 /// Without a number, the revision before the owner's last one.

@@ -30,7 +30,7 @@ pub fn status(gateway: &Gateway, node_id: &str) -> Result<Status, Failure> {
     gateway.read(&format!("/v1/node/status?node_id={node_id}"), &doing)
 }
 
-/// Returns what the first nodes that know it say of each service's home. It is empty before release 0.6.
+/// Returns what the first nodes that know it say of each service's home.
 pub fn survey(gateway: &Gateway, state: &ClusterStatements) -> BTreeMap<String, OwnData> {
     const ASKED: usize = 3;
     let mut found = BTreeMap::<String, OwnData>::new();
@@ -100,7 +100,7 @@ pub fn set_run(document: Document, scope: &Scope, name: &str, run: bool) -> Resu
     })
 }
 
-/// Returns the settings that place the service on these nodes alone. Release 0.5 reads no record, and follows these.
+/// Returns the settings that place the service on these nodes alone.
 pub fn placed_on(
     mut document: Document,
     name: &str,

@@ -116,11 +116,8 @@ fn is_finished(
     said: &mut Option<String>,
     output: &Output,
 ) -> bool {
-    // An older release reports no progress. It always reports a network, which a node that is starting does not.
-    let Some(at) = in_use.progress else { return !in_use.network.is_empty() };
-    if at.sequence != sequence {
-        return false;
-    }
+    // A node that is starting reports no progress.
+    let Some(at) = in_use.progress.filter(|at| at.sequence == sequence) else { return false };
     let step =
         next_step(in_use).or_else(|| said.as_ref().map(|_| format!("uses network {}", in_use.network)));
     if let Some(step) = step.filter(|step| said.as_ref() != Some(step)) {

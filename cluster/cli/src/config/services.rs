@@ -175,15 +175,6 @@ impl Group {
             Ok(()) | Err(_) => Ok(()),
         }
     }
-
-    /// Returns whether a credential has `%` within a longer text, with which release 0.5 would not start the service.
-    fn has_percent_in_text(&self, settings: &Document, cluster: &str) -> bool {
-        let values = settings.credentials().remove(&self.release.service).flatten().unwrap_or_default();
-        let has_percent = |name: &str| values.get(name).is_some_and(|value| value.contains('%'));
-        let stand_in = |name: &str| Some(if has_percent(name) { "not plain" } else { "plain" });
-        resolve(&self.after, &self.release, cluster)
-            .is_ok_and(|it| it.policy.check_credentials(stand_in).is_err())
-    }
 }
 
 /// A unified diff between the profiles that two tables of the settings give a service.
@@ -242,17 +233,6 @@ impl Review {
                 match group.check_credentials(documents[1], &state.cluster) {
                     Err(lack) if group.before == group.after && group.runs[0] && was_incomplete() => {
                         output.warning(lack.what());
-                    }
-                    Ok(())
-                        if super::may_roll_back(state)
-                            && group.has_percent_in_text(documents[1], &state.cluster)
-                            && !group.has_percent_in_text(documents[0], &state.cluster) =>
-                    {
-                        let what = format!(
-                            "cannot put a credential with % into a text of {name} while a node may roll back"
-                        );
-                        return Err(Failure::new(Exit::Failed, what)
-                            .next("start all nodes, and run `orama release finalize` first"));
                     }
                     checked => checked.and_then(|()| review.add(&group, &state.cluster, output))?,
                 }

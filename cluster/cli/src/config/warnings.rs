@@ -7,7 +7,7 @@ use orama_config::review::Review;
 use orama_config::settings::{Change, Document, Scope, Settings};
 use orama_protocol::statement::ClusterStatements;
 
-use super::{document, history, may_roll_back, sequence};
+use super::{document, history, sequence};
 use crate::gateway::Gateway;
 use crate::output::Output;
 use crate::suggest;
@@ -46,16 +46,6 @@ pub fn unknown_names(document: &Document, state: &ClusterStatements, output: &Ou
         output.warning(&format!(
             "no node has a service {name}{others}; correct the name, or its settings wait for a release that has it"
         ));
-    }
-}
-
-/// The nodes do not say which release they would return to, so this cannot be a refusal.
-pub fn first_credential([before, after]: [&Document; 2], state: &ClusterStatements, output: &Output) {
-    if before.credentials().is_empty() && !after.credentials().is_empty() && may_roll_back(state) {
-        output.warning(
-            "a node may still roll back; on release 0.4 it accepts no change of its network or profiles while the \
-             settings have credentials (see docs/reference/upgrading.md)",
-        );
     }
 }
 

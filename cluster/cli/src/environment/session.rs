@@ -14,7 +14,7 @@ use crate::gateway::{self, Gateway, Trust};
 
 const FILE: &str = "session.toml";
 
-/// Earlier releases reject unknown fields in this file, so it cannot gain any.
+/// Release 0.6 rejects unknown fields in this file, so it cannot gain any.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Session {

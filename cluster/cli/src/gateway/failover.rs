@@ -79,7 +79,7 @@ impl Client {
                 Err(error) if is_lost || (!was_sent && matches!(error, CallError::Proxy(_))) => {
                     self.has_reached.load(Ordering::Relaxed).then_some("waiting for a gateway to come back")
                 }
-                // An older gateway sends only the header.
+                // Whatever a degraded gateway could not do may work once there is a leader.
                 Err(CallError::Status { status: 503, .. }) if has_no_leader || degraded.is_some() => {
                     Some("waiting for the cluster to elect a leader")
                 }

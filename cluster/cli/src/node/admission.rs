@@ -23,8 +23,6 @@ pub fn of_new_node<'a>(
     let answer = match gateway.post_enroll(PLACE_PATH, &serde_json::json!({}), token) {
         // The enrollment request reports a bad invite.
         Err(CallError::Status { status: 401, .. }) => return Ok(None),
-        // An external gateway that predates admissions.
-        Err(CallError::Status { status: 404 | 405, .. }) if !gateway.is_of_nodes() => return Ok(None),
         answer => answer.map_err(failed)?,
     };
     let answer: PlaceAnswer = gateway::decode(PLACE_PATH, &answer).map_err(failed)?;

@@ -177,12 +177,11 @@ fn introduce(
     let wallet = || Wallet::find_once(&args.wallet, opened);
     let node = Direct { agent, file, wallet: &wallet };
     let common = cluster_secret(&node, output)?;
-    let (secret, cluster) = common.map(|common| (common.cluster_secret, common.cluster)).unzip();
     // A self-hosted cluster is identified by the key of its genesis node.
     let begins = || gateway.is_of_nodes().then(|| file.wireguard_public_key.to_string());
-    let owner = cluster.flatten().or_else(begins).map(|cluster| Owner::new(file, wallet()?, cluster, output));
+    let owner = common.cluster.or_else(begins).map(|cluster| Owner::new(file, wallet()?, cluster, output));
     let owner = owner.transpose()?;
-    register(&node, secret, (args.force, owner.as_ref()), gateway, output)
+    register(&node, common.cluster_secret, (args.force, owner.as_ref()), gateway, output)
 }
 
 /// Gives the environment that genesis created its gateway, if it has none yet.

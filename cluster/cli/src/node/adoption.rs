@@ -47,13 +47,13 @@ impl<'a> Owner<'a> {
 /// Registers the node with the gateway and sends it the peer list. Returns the list's revision.
 pub fn register(
     node: &Direct,
-    cluster_secret: Option<Redacted>,
+    cluster_secret: Redacted,
     (force, owner): (bool, Option<&Owner>),
     gateway: &Gateway,
     output: &Output,
 ) -> Result<u64, Failure> {
     let (file, node_id) = (node.file, &node.file.node_id);
-    let mut request = request(file, cluster_secret, force)?;
+    let mut request = request(file, Some(cluster_secret), force)?;
     if let Some(Owner { cluster, signature, .. }) = owner {
         request.cluster = Some(cluster.clone());
         request.admissions.insert(file.wireguard_public_key.to_string(), signature.clone());
@@ -85,15 +85,12 @@ pub fn register(
     Ok(taken.revision)
 }
 
-/// The cluster secret, which later nodes share. None: an older agent does not serve it.
-pub fn cluster_secret(node: &Direct, output: &Output) -> Result<Option<ClusterSecret>, Failure> {
-    let node_id = &node.file.node_id;
-    let answer = match node.as_owner(CLUSTER_SECRET_PATH, output, |path| node.agent.get(path))? {
-        Err(CallError::Status { status: 404, .. }) => return Ok(None),
-        other => other.map_err(|error| failure(error, &format!("cannot adopt {node_id}")))?,
-    };
-    let answer: Result<ClusterSecret, CallError> = gateway::decode(CLUSTER_SECRET_PATH, &answer);
-    answer.map(Some).map_err(|error| failure(error, &format!("cannot adopt {node_id}")))
+/// The cluster secret, which later nodes share.
+pub fn cluster_secret(node: &Direct, output: &Output) -> Result<ClusterSecret, Failure> {
+    let answer = node.as_owner(CLUSTER_SECRET_PATH, output, |path| node.agent.get(path))?;
+    answer
+        .and_then(|body| gateway::decode(CLUSTER_SECRET_PATH, &body))
+        .map_err(|error| failure(error, &format!("cannot adopt {}", node.file.node_id)))
 }
 
 pub fn register_at_gateway(request: &AdoptRequest, gateway: &Gateway) -> Result<AdoptResponse, Failure> {

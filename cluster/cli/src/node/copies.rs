@@ -120,11 +120,10 @@ fn exchange<'a>(
     failed.map_or(Ok(synced), Err)
 }
 
-/// Fetches the cluster's copies. The list is empty if the gateway is too old, or the credential lacks the
-/// role `own`.
+/// Fetches the cluster's copies. The list is empty if the credential lacks the role `own`.
 fn list(gateway: &Gateway) -> Result<RecoveryCopies, Failure> {
     match gateway.get(RECOVERY_COPIES_PATH).and_then(|body| gateway::decode(RECOVERY_COPIES_PATH, &body)) {
-        Err(CallError::Status { status: 403..=405, .. }) => Ok(RecoveryCopies::default()),
+        Err(CallError::Status { status: 403, .. }) => Ok(RecoveryCopies::default()),
         list => list.map_err(|error| error.into_failure("cannot get the copies of the recovery files")),
     }
 }

@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use orama_protocol::agent::ClusterSecret;
 use orama_protocol::gateway::DismissalText;
 use orama_protocol::peers::{self, DISMISSAL_PATH};
-use orama_protocol::recovery::CLUSTER_SECRET_PATH;
 use orama_protocol::statement::{AGENT_STATEMENTS_PATH, NodeStatements};
 use orama_wallet::statement::{Admission, Dismissal};
 
@@ -81,14 +79,9 @@ fn sign_at(
 }
 
 fn cluster_of(agent: &NodeAgent) -> Result<Option<String>, CallError> {
-    match agent.get(AGENT_STATEMENTS_PATH) {
-        // An older agent tells it only beside the cluster secret, and without a signature.
-        Err(CallError::Status { status: 404, .. }) => {
-            Ok(gateway::decode::<ClusterSecret>(CLUSTER_SECRET_PATH, &agent.get(CLUSTER_SECRET_PATH)?)?
-                .cluster)
-        }
-        answer => Ok(gateway::decode::<NodeStatements>(AGENT_STATEMENTS_PATH, &answer?)?.cluster),
-    }
+    let statements: NodeStatements =
+        gateway::decode(AGENT_STATEMENTS_PATH, &agent.get(AGENT_STATEMENTS_PATH)?)?;
+    Ok(statements.cluster)
 }
 
 fn sign(

@@ -80,8 +80,8 @@ pub fn all_or_warn<'a>(
     }
     let exported = all(gateway, environment, wallet, output);
     match &exported {
-        // The role `operate`, or an older gateway.
-        Err(failure) if matches!(failure.exit, Exit::Unauthorized | Exit::NotFound) => return true,
+        // The role `operate`.
+        Err(failure) if failure.exit == Exit::Unauthorized => return true,
         Err(failure) => output.warning(failure.what()),
         Ok(_) => {}
     }

@@ -83,18 +83,6 @@ fn fetch(node: &Node, topic: Topic, gateway: &Gateway) -> Result<Diagnosis, Fail
     let path = format!("{NODE_DIAGNOSIS_PATH}?{}&topic={topic}", node.query());
     match gateway.get(&path).and_then(|body| gateway::decode(&path, &body)) {
         Ok(diagnosis) => Ok(diagnosis),
-        // Either the node or the route is unknown; every version has the status route.
-        Err(CallError::Status { status: 404, .. }) => {
-            gateway
-                .get(&format!("/v1/node/status?{}", node.query()))
-                .map_err(|error| error.into_failure(&doing))?;
-            let logs = crate::suggest::command(&["node", "logs", &node.name(), "--service", "agent"]);
-            Err(Failure::new(
-                Exit::Failed,
-                format!("{doing}: its agent or the gateway is too old for this command"),
-            )
-            .next(format!("update both; until then, read `{logs}`")))
-        }
         // The node's own message ends with the next step.
         Err(CallError::Status { status: 409, error, .. }) => {
             Err(Failure::new(Exit::Failed, format!("{node}: {}", text::printable(&error, TEXT_CHARS))))

@@ -20,12 +20,9 @@ use crate::failure::{Exit, Failure};
 use crate::gateway::{self, CallError, Gateway, Trust, url};
 use crate::local::{bearer, read_ca};
 use crate::output::Output;
-use crate::wallet::{SealingKey, Verifiers, Wallet};
+use crate::wallet::{SealingKey, Wallet};
 
 const PREFIX: &str = "orama-invite-1.";
-/// Older CLIs send any token of up to 1024 characters to the gateway, which must not see the key. The part with the
-/// certificate is padded to this many bytes, so that they refuse every invitation.
-const PADDED_BYTES: usize = 480;
 /// Most gateway addresses in one.
 const GATEWAYS_MAX: usize = 5;
 const KEY_DIGITS: usize = 64;
@@ -65,9 +62,6 @@ impl Invitation {
         const DOING: &str = "cannot create a signed invite";
         let failed = |error: CallError| error.into_failure(DOING);
         let refused = |error: CallError| match error {
-            CallError::Status { status: 404 | 405, .. } => {
-                NotSigned::Unable(error.with_next(DOING, Exit::Failed, "update the cluster"))
-            }
             CallError::Status { status: 409, .. } => NotSigned::Unable(failed(error)),
             error => NotSigned::Failed(failed(error)),
         };
@@ -109,8 +103,7 @@ impl Invitation {
             invite.node,
             orama_protocol::roles::NodeRole::worker_if(invite.worker).as_str()
         ));
-        let signatures =
-            wallet.signatures_for(&owner, &invite.to_string(), Verifiers::Any).map_err(NotSigned::Unable)?;
+        let signatures = wallet.signatures_for(&owner, &invite.to_string()).map_err(NotSigned::Unable)?;
         let signed = SignedInvite::cosigned(invite, &signatures).map_err(|error| invalid(&error))?;
         let request = SignedInviteRequest {
             invite: signed.to_string(),
@@ -122,10 +115,10 @@ impl Invitation {
         Ok(Self { signed, token, key, urls, certificate: terms.certificate })
     }
 
-    /// One word that needs no quoting. The key comes last, so that an older CLI cannot send it from a truncated copy.
+    /// One word that needs no quoting.
     pub fn to_text(&self) -> Redacted {
         let Self { signed, token, key, urls, certificate } = self;
-        let access = Zeroizing::new(format!("{}\n{urls}\n{certificate:PADDED_BYTES$}", token.expose()));
+        let access = Zeroizing::new(format!("{}\n{urls}\n{certificate}", token.expose()));
         let access = Zeroizing::new(URL_SAFE_NO_PAD.encode(access.as_bytes()));
         let key = Zeroizing::new(base16ct::lower::encode_string(&*key.expose()));
         Redacted::new([PREFIX, &signed.to_string(), ".", &access, ".", &key].concat())
@@ -155,6 +148,7 @@ impl Invitation {
             token: bearer(token)?,
             key: SecretKey::from_bytes(&bytes).ok()?,
             urls: urls.to_owned(),
+            // Release 0.6 pads a short certificate with spaces.
             certificate: certificate.trim_end_matches(' ').to_owned(),
         };
         let invite = found.signed.invite();
@@ -265,13 +259,5 @@ mod tests {
             assert_eq!(Invitation::find(bad).err().unwrap().exit, Exit::Usage);
         }
         assert_eq!(invitation().check_expiry().unwrap_err().exit, Exit::Unauthorized);
-    }
-
-    /// Every earlier CLI reads a token with this function.
-    #[test]
-    fn an_older_cli_refuses_even_the_shortest() {
-        assert!(
-            bearer(Invitation { certificate: String::new(), ..invitation() }.to_text().expose()).is_none()
-        );
     }
 }

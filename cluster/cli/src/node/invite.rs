@@ -160,7 +160,7 @@ pub fn for_own_use(signer: Option<&Wallet>, gateway: &Gateway, output: &Output) 
     }
 }
 
-/// None: a plain token will do. Scripts that predate signed invites may have a wallet that they cannot open here.
+/// None: a plain token will do. A script may run where the configured wallet cannot be opened.
 fn signed(
     args: &InviteArgs,
     request: &InviteRequest,

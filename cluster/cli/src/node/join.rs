@@ -55,7 +55,7 @@ fn join(
     Err(Failure::new(exit, what).next("see the errors above, then run the same command again: it resumes"))
 }
 
-/// With several addresses, JSON Lines have a record for each. A single one keeps its released format.
+/// With several addresses, JSON Lines have a record for each. A single one is printed as one result.
 fn for_machine(
     args: &EnrollArgs,
     machine: Machine,

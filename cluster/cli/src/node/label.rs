@@ -1,10 +1,8 @@
 //! `orama node label` and `orama node name`. Both are stored in the registry.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use orama_protocol::cluster::{LABEL_CHANGE_PATH, LabelChange};
-use orama_protocol::gateway::{LABEL_PATH, NAME_PATH, NodeLabels, NodeName};
+use orama_protocol::gateway::{NAME_PATH, NodeLabels, NodeName};
 
 use super::leave;
 use super::several::Nodes;
@@ -32,7 +30,7 @@ pub fn run(args: &LabelArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     for node in args.nodes.reports(gateway)? {
         let mut now = NodeLabels { node_id: node.node_id, labels: node.labels };
         if !(args.add.is_empty() && args.remove.is_empty()) {
-            let changed = change(&now, args, gateway)
+            let changed = change(&now.node_id, args, gateway)
                 .map_err(|error| error.into_failure(&format!("cannot label {}", now.node_id)));
             now = changed.inspect_err(|failure| output.record(&now.node_id, None, Some(failure)))?;
         }
@@ -50,20 +48,12 @@ pub fn run(args: &LabelArgs, gateway: &Gateway, output: &Output) -> Result<(), F
     Ok(())
 }
 
-/// The gateway applies the change atomically. An older one can only replace the whole list.
-fn change(before: &NodeLabels, args: &LabelArgs, gateway: &Gateway) -> Result<NodeLabels, CallError> {
-    let node_id = before.node_id.clone();
+/// The gateway applies the change atomically.
+fn change(node_id: &str, args: &LabelArgs, gateway: &Gateway) -> Result<NodeLabels, CallError> {
     // A label in both lists is added.
     let remove = args.remove.iter().filter(|label| !args.add.contains(label)).cloned().collect();
-    let change = LabelChange { node_id: node_id.clone(), add: args.add.clone(), remove };
-    match gateway.post(LABEL_CHANGE_PATH, &change) {
-        Err(CallError::Status { status: 404, .. }) => {}
-        answer => return gateway::decode(LABEL_CHANGE_PATH, &answer?),
-    }
-    let kept = before.labels.iter().filter(|label| !args.remove.contains(label));
-    let labels = kept.chain(&args.add).cloned().collect::<BTreeSet<_>>();
-    let after = NodeLabels { node_id, labels: labels.into_iter().collect() };
-    gateway.post(LABEL_PATH, &after).map(|_| after)
+    let change = LabelChange { node_id: node_id.to_owned(), add: args.add.clone(), remove };
+    gateway::decode(LABEL_CHANGE_PATH, &gateway.post(LABEL_CHANGE_PATH, &change)?)
 }
 
 pub fn name(node: &Node, name: String, gateway: &Gateway, output: &Output) -> Result<(), Failure> {

@@ -83,15 +83,7 @@ impl Watch<'_> {
     fn reboot(&self, id: &str, has_rebooted: &mut bool) -> Result<(), Failure> {
         let (node, mut ordered) = (Node::named(id), Instant::now());
         let order = CommandRequest { force: self.force, ..Action::Reboot.into() };
-        self.until(several::pause, |report| {
-            // A gateway that does not name its cluster is older than the disruption budget, and protects no voters.
-            if report.cluster.is_none()
-                && !self.force
-                && fleet::may_fail(report) == 0
-                && fleet::nodes(report).any(|other| other.node_id != id && !is_well(other))
-            {
-                return Ok(Some(format!("cannot reboot {id} yet: {}", fleet::verdict(report))));
-            }
+        self.until(several::pause, |_| {
             ordered = Instant::now();
             match self.gateway.post(&format!("/v1/node/command?{}", node.query()), &order) {
                 // The uptime shows whether a command without a response has arrived.

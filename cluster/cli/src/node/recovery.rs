@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ipnet::Ipv4Net;
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::Redacted;
-use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::{
     EnrollmentState, RECEIPT_PATH, RECOVERY_ANSWER_INFO, RECOVERY_KEY_PATH, RECOVERY_PATH, RecoveryAnswer,
     RecoveryEscrow, RecoveryKey, RecoveryReceipt, RecoveryRequest,
@@ -47,15 +46,6 @@ pub fn valid_until() -> Result<UtcSeconds, Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     UtcSeconds::from_unix_seconds((now + VALID).as_secs())
         .ok_or_else(|| Failure::new(Exit::Failed, "this machine's clock is far in the future"))
-}
-
-/// An image that predates sealing keys rejects the line that names one, before it formats anything.
-pub fn explain_old_image(failure: Failure) -> Failure {
-    // That image is a released one, which sends a text and no code.
-    match ErrorCode::of_enrollment_failure(failure.what()) {
-        code @ ErrorCode::SealingKeyUnsupported => failure.next(code.next_step()),
-        _ => failure,
-    }
 }
 
 /// Without `--recovery`, a file is written in a self-hosted cluster, and wherever the gateway requires it.
@@ -127,14 +117,8 @@ pub fn request(
     if !parse(&path).is_ok_and(|file| file.wireguard_public_key == node) {
         NodeFile::refuse_unwritable(&path)?;
     }
-    // An older gateway would silently enroll the node without a recovery key.
-    state(gateway, token).map_err(|error| match error {
-        CallError::Status { status: 404 | 405, .. } => {
-            Failure::new(Exit::Failed, "cannot enroll the node: this gateway does not support recovery keys")
-                .next("upgrade the gateway, or enroll without --recovery")
-        }
-        error => error.into_failure("the node is not enrolled"),
-    })?;
+    // The wallet is not asked to sign for an invite that the gateway refuses.
+    state(gateway, token).map_err(|error| error.into_failure("the node is not enrolled"))?;
     let sealing_key = SealingKey::prove(wallet, crate::ownership::sole(owner), output)?;
     let operator = PrivateKey::generate();
     let statement = Recovery {

@@ -44,11 +44,6 @@ pub fn ask<T: DeserializeOwned>(
     loop {
         match gateway.post(&path, body).and_then(|body| gateway::decode(&path, &body)) {
             Err(CallError::Status { status: 503, .. }) if wait.again(&format!("waiting for {node_id}")) => {}
-            Err(CallError::Status { status: 404 | 405, .. }) => {
-                return Err(
-                    failed(format!("{node_id} or the gateway is too old for this")).next("update both")
-                );
-            }
             answer => return answer.map_err(|error| error.into_failure(&format!("cannot ask {node_id}"))),
         }
     }

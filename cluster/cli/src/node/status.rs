@@ -73,7 +73,7 @@ pub fn render_network(status: &Status) -> String {
     };
     let rows: Vec<_> = status.firewall.iter().map(row).collect();
     let mut shown = match rows.is_empty() {
-        true => format!("{name} has no firewall: update the node\n"),
+        true => format!("{name} has no firewall\n"),
         false => format!(
             "outside the mesh, {name} allows ICMP and:\n{}",
             table(&["DIRECTION", "PROTOCOL", "PORT", "FOR"], &rows)

@@ -48,7 +48,7 @@ pub fn run(args: &TrustDiskArgs, gateway: &Gateway, output: &Output) -> Result<(
     if let Some(node_id) = named.iter().find(|node_id| state.exposed.contains(node_id)) {
         let what = format!("{DOING}: the gateway still asks for a rotation because of {node_id}");
         return Err(Failure::new(Exit::Failed, what).next(
-            "update the cluster or let a running rotation finish, then run the command again; \
+            "let a running rotation finish, then run the command again; \
              otherwise run `orama cluster rotate`",
         ));
     }

@@ -14,7 +14,7 @@ use crate::consent::Consent;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
 use crate::output::Output;
-use crate::wallet::{Verifiers, Wallet, WalletArgs};
+use crate::wallet::{Wallet, WalletArgs};
 use crate::{statement, suggest, text};
 
 const DOING: &str = "cannot change the owner";
@@ -114,7 +114,8 @@ pub fn run(
         owner.number() + 1,
         state.cluster
     ));
-    let signatures = wallet.collect(&next.text(), Verifiers::Cluster(gateway), &missing)?;
+    statement::check_may_sign(gateway)?;
+    let signatures = wallet.collect(&next.text(), &missing)?;
     let successor = next.signed(&signatures).map_err(unusable)?;
     let spread = of_successions(&successor).ok_or(OwnerError::Format).map_err(unusable)?;
     let delivery = statement::send(gateway, &spread).map_err(|failure| match failure.code {

@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use orama_policy::{
-    Finding, MAX_FILE_BYTES, Sets, Severity, Source, lint_directory, lint_with_upgrade_advice, toml_files,
-};
+use orama_policy::{Finding, MAX_FILE_BYTES, Sets, Severity, Source, lint, lint_directory, toml_files};
 use serde_json::json;
 
 use super::SetsFrom;
@@ -84,7 +82,7 @@ fn check(paths: &[PathBuf], from: &SetsFrom) -> Result<(Vec<Source>, Vec<Finding
         }
     }
     let is_directory = paths.iter().any(|path| path.is_dir());
-    let findings = if is_directory { lint_directory(&sources) } else { lint_with_upgrade_advice(&sources) };
+    let findings = if is_directory { lint_directory(&sources) } else { lint(&sources) };
     Ok((sources, findings))
 }
 

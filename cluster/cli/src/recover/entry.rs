@@ -185,13 +185,7 @@ impl Entry {
         let doing = format!("cannot ask {} for the replicas", self.node_id);
         let survey =
             agent.get(AGENT_REPLICAS_PATH).and_then(|body| gateway::decode(AGENT_REPLICAS_PATH, &body));
-        survey.map_err(|error| match error {
-            gateway::CallError::Status { status: 404, .. } => {
-                Failure::new(Exit::Failed, format!("{doing}: its release does not support this command"))
-                    .next(super::plan::OLDER_RELEASE)
-            }
-            error => failure(error, &doing),
-        })
+        survey.map_err(|error| failure(error, &doing))
     }
 
     /// The WireGuard keys of its peers, by node id.

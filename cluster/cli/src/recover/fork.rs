@@ -91,14 +91,6 @@ fn plan(survey: &ReplicaSurvey, service: &str, source: &str) -> Result<Epoch, Fa
     if group.state(source).is_none_or(|state| state.position.index == 0) {
         return Err(refuse(Exit::Failed, service, &format!("{source} is not running with a copy of it")));
     }
-    if let Some(node_id) = fork.unaware.first() {
-        let why = format!("the release of {node_id} cannot choose a side of a fork");
-        // The forked replica counts as down, so the disruption budget may refuse an ordinary update.
-        let update = suggest::command(&["node", "update", &text::printable(node_id, 64), "--now", "--force"]);
-        return Err(refuse(Exit::Failed, service, &why).next(format!(
-            "run `{update}`, with --at FILE if no gateway answers, or discard the forked side with a rebuild"
-        )));
-    }
     let (before, runs) = (group.voters(), |node_id: &str| group.state(node_id).is_some());
     let members = group.replicas.iter().filter(|(_, replica)| **replica != Replica::Removed);
     let mut members = Vec::from_iter(members.map(|(node_id, _)| node_id));
@@ -202,8 +194,6 @@ mod tests {
 
     #[test]
     fn the_plan_needs_a_fork_a_running_source_and_a_majority_that_can_follow() {
-        let mut mixed = survey("a", "", "");
-        mixed.forks.values_mut().for_each(|fork| fork.unaware = ids("c"));
         for (survey, source, why) in [
             (survey("", "", ""), "a", "no running replica has forked"),
             (survey("a", "b", ""), "b", "b is not running"),
@@ -211,7 +201,6 @@ mod tests {
             (survey("a", "", ""), "typo", "typo is not running"),
             (survey("a", "cde", ""), "a", "without c, d, e"),
             (survey("f", "cde", ""), "f", "without c, d, e"),
-            (mixed, "a", "the release of c"),
         ] {
             assert!(
                 plan(&survey, "rqlite", source).is_err_and(|failure| failure.what().contains(why)),

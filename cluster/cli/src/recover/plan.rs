@@ -12,8 +12,6 @@ use crate::failure::{Exit, Failure};
 use crate::replicas::{FORK_RUNBOOK, describe, role};
 use crate::{suggest, text};
 
-pub const OLDER_RELEASE: &str = "remove each lost node with `orama node leave NODE --force --at FILE`";
-
 pub struct Plan<'a> {
     /// With those that were dismissed before.
     lost: BTreeSet<String>,
@@ -106,17 +104,10 @@ impl<'a> Plan<'a> {
         let groups: Vec<_> =
             survey.groups.iter().map(|group| (group, group.recovery(&lost, survey.now))).collect();
         let recovers = groups.iter().any(|(_, plan)| plan.is_ok());
-        for (group, plan) in &groups {
-            let needed = lost.iter().find(|node_id| group.depends_on(node_id));
-            match (plan, needed) {
-                (Err(why @ NoRecovery::Unsupported(_)), _) => {
-                    return Err(refuse(Exit::Failed, &why.to_string(), OLDER_RELEASE));
-                }
-                (Err(_), Some(node_id)) if recovers => {
-                    let why = format!("{} has quorum, and would lose it without {node_id}", group.service);
-                    return Err(refuse(Exit::Failed, &why, "leave that node out of --lost"));
-                }
-                (Ok(_) | Err(_), _) => {}
+        for (group, _) in groups.iter().filter(|(_, plan)| recovers && plan.is_err()) {
+            if let Some(node_id) = lost.iter().find(|node_id| group.depends_on(node_id)) {
+                let why = format!("{} has quorum, and would lose it without {node_id}", group.service);
+                return Err(refuse(Exit::Failed, &why, "leave that node out of --lost"));
             }
         }
         Ok(Self { lost, groups })

@@ -130,8 +130,7 @@ fn is_named(file: &NodeFile, recovery: &Recovery) -> bool {
 }
 
 impl Evidence {
-    /// Asks the node of `file`. Returns `None` if it is locked, does not answer, or is too old to have
-    /// statements.
+    /// Asks the node of `file`. Returns `None` if it is locked or does not answer.
     fn fetch(file: &NodeFile, suspects: &[&NodeFile], tunnel: TunnelMode) -> Option<Self> {
         let agent = NodeAgent::of(file, tunnel).ok()?;
         let held = agent.statements().ok()?;

@@ -23,10 +23,11 @@ use orama_wallet::statement::{Admission, Certificate};
 use super::access::Access;
 use super::{DOING, failed, list};
 use crate::failure::{Exit, Failure};
+use crate::gateway::Gateway;
 use crate::gateway::{self, Gateway};
 use crate::output::Output;
 use crate::text::printable;
-use crate::wallet::{Verifiers, Wallet};
+use crate::wallet::Wallet;
 use crate::{statement, suggest};
 
 pub struct Plan {
@@ -104,9 +105,7 @@ impl Member {
             ),
             None if node.absent => None,
             None => {
-                return Err(
-                    refused(format!("{node_id} is up, but gives no key")).next("update it, or see its log")
-                );
+                return Err(refused(format!("{node_id} is up, but gives no key")).next("see its log"));
             }
         };
         let role = roles.of(node_id, public_key).unwrap_or(admitted);
@@ -177,7 +176,7 @@ impl Plan {
     pub fn sign(
         &self,
         wallet: &Wallet,
-        verifiers: Verifiers,
+        gateway: &Gateway,
         output: &Output,
     ) -> Result<(RotationRequest, Access), Failure> {
         let secret = grant::fresh_secret(self.epoch()).map_err(refused)?;
@@ -192,11 +191,11 @@ impl Plan {
         let grants = self.members.iter().filter_map(issue).collect::<Result<_, _>>()?;
         let backup_key = self.backup_key(&secret)?;
 
-        let statement = self.signed(&self.rotation(&secret, &access), wallet, verifiers, output)?;
+        let statement = self.signed(&self.rotation(&secret, &access), wallet, gateway, output)?;
         output.progress("signing the new certificate of the gateways");
         let certificate_signature =
             wallet.sign_for(&self.owner, &Certificate(access.sha256()?).to_string())?;
-        let backup_key = backup_key.map(|key| self.signed(&key, wallet, verifiers, output)).transpose()?;
+        let backup_key = backup_key.map(|key| self.signed(&key, wallet, gateway, output)).transpose()?;
         Ok((RotationRequest { statement, grants, certificate_signature, backup_key }, access))
     }
 
@@ -229,12 +228,12 @@ impl Plan {
         &self,
         body: &B,
         wallet: &Wallet,
-        verifiers: Verifiers,
+        gateway: &Gateway,
         output: &Output,
     ) -> Result<OwnerStatement, Failure> {
         let (sequence, _) = statement::position(&self.statements, B::KIND)?;
         let unsigned = draft(&self.statements.cluster, sequence, body).map_err(statement::unwritable)?;
-        statement::signed(unsigned, wallet, &self.owner, verifiers, output)
+        statement::signed(unsigned, wallet, &self.owner, Some(gateway), output)
     }
 }
 

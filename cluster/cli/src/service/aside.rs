@@ -71,7 +71,7 @@ pub fn run(args: &AsideArgs, gateway: &Gateway, output: &Output) -> Result<(), F
 fn follow(gateway: &Gateway, id: &str, sequence: u64, mut wait: Wait) -> Result<(), Failure> {
     let unknown = |exit, why: &str| {
         Failure::new(exit, format!("cannot tell whether {id} has carried out the command: {why}"))
-            .next("see its alarms in `orama status`, and update it if it runs release 0.4")
+            .next("see its alarms in `orama status`")
     };
     loop {
         let state = statement::state(gateway)?;

@@ -58,7 +58,7 @@ pub(super) fn declared(
         None => check_name(file, state)?,
     }
     let mut declaration = Declaration::new(text, Vec::new());
-    let declared = declaration.within(name, &declarations::release(gateway, state, &current)?);
+    let declared = declaration.within(name, &declarations::release(gateway, state)?);
     file.parse(&declared)?;
     let mut others = homes::policies(gateway, state, output);
     // A revision may have given a declared service other names and ports.
@@ -150,6 +150,12 @@ fn first_home(
     Ok(home)
 }
 
+/// Whether any node may return to the release that it ran before, or has not said so.
+fn may_roll_back(state: &ClusterStatements) -> bool {
+    !state.silent.is_empty()
+        || state.nodes.values().any(|node| node.release.as_ref().is_none_or(|it| it.can_roll_back))
+}
+
 pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<(), Failure> {
     let (name, state) = (&args.service, statement::state_with_secrets(&gateway)?);
     let current = config::signed(&state)?;
@@ -159,7 +165,7 @@ pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<()
         return Err(Failure::new(Exit::NotFound, what)
             .next(format!("to stop a service of the release, run `{disable}`")));
     } else if is_taken_over(&gateway, &state, name) {
-        if config::may_roll_back(&state) {
+        if may_roll_back(&state) {
             let what = format!("cannot remove the declaration of {name}: a rollback would need it");
             return Err(Failure::new(Exit::Failed, what).next("run `orama release finalize` first"));
         }

@@ -84,7 +84,7 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
         Err(why) => return Err(declarations::refused(&format!("cannot add to {}: {why}", path.display()))),
     }
     let checked = |cluster: &Cluster| {
-        let policy = file.parse(&declarations::release(&cluster.gateway, &cluster.state, &current)?)?;
+        let policy = file.parse(&declarations::release(&cluster.gateway, &cluster.state)?)?;
         check(&policy, name, &path, &image).map(|()| policy)
     };
 

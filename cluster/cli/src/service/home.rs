@@ -157,10 +157,6 @@ impl<'a> Change<'a> {
         let target = Node::named(node).find(&report)?.node_id.clone();
         let state = statement::state_with_secrets(gateway)?;
         let doing = format!("cannot make {target} the home of {}", printable(name, 64));
-        if let Some(older) = config::older_node(gateway, &state) {
-            let what = format!("{doing}: {older} runs an older release");
-            return Err(Failure::new(Exit::Failed, what).next("update that node first"));
-        }
         let Some(node) = state.nodes.get(&target) else {
             let what = format!("{doing}: that node is locked or unreachable");
             return Err(Failure::new(Exit::Unreachable, what).next("bring it back, then try again"));

@@ -22,7 +22,7 @@ pub fn status(cluster: &Cluster, only: Option<&str>, output: &Output) -> Result<
     let mut unknown = state.silent.clone();
     for (id, node) in &state.nodes {
         if node.profiles.is_empty() {
-            unknown.insert(id.clone(), "its release reports no profiles; update the node".into());
+            unknown.insert(id.clone(), "it reports no profiles yet".into());
         }
         for (name, in_use) in node.profiles.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)) {
             let change = if in_use.sequence < sequence { ProfileChange::Waiting } else { in_use.change };

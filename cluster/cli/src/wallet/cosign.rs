@@ -7,7 +7,7 @@ use clap::Args;
 use orama_wallet::owner::{self, Owner};
 use orama_wallet::{Address, SecretKey, Signature};
 
-use super::{Signer, Verifiers, Wallet, external, not_the_owner, open_keystore};
+use super::{Signer, Wallet, external, not_the_owner, open_keystore};
 use crate::failure::{Exit, Failure};
 
 #[derive(Args, Clone)]
@@ -35,16 +35,11 @@ impl Cosigners {
 impl Wallet {
     /// The owner's signature. If the owner has several wallets, this one must be among them, and signs first.
     pub fn sign_for(&self, owner: &Owner, text: &str) -> Result<String, Failure> {
-        Ok(owner::join(&self.signatures_for(owner, text, Verifiers::Any)?))
+        Ok(owner::join(&self.signatures_for(owner, text)?))
     }
 
     /// The same, wallet by wallet.
-    pub fn signatures_for(
-        &self,
-        owner: &Owner,
-        text: &str,
-        verifiers: Verifiers,
-    ) -> Result<Vec<Signature>, Failure> {
+    pub fn signatures_for(&self, owner: &Owner, text: &str) -> Result<Vec<Signature>, Failure> {
         let missing = |signers: &[Address]| -> Vec<Address> {
             let absent = owner.wallets().iter().copied().filter(|wallet| !signers.contains(wallet));
             let signed = owner.wallets().iter().filter(|wallet| signers.contains(wallet)).count();
@@ -54,11 +49,9 @@ impl Wallet {
         if let [only] = owner.wallets() {
             // After a succession, this wallet may be the former owner's, which only decrypts.
             let cosigner = self.cosigners.0.iter().find(|key| key.public_key().address() == *only);
-            return Ok(vec![
-                cosigner.map_or_else(|| self.approve_as(only, text, verifiers), |key| Ok(key.sign(text)))?,
-            ]);
+            return Ok(vec![cosigner.map_or_else(|| self.sign_as(only, text), |key| Ok(key.sign(text)))?]);
         }
-        self.collect(text, verifiers, &missing)
+        self.collect(text, &missing)
     }
 
     /// Before anything is signed, reports each `--cosigner` whose signature would not count. That is an error if a
@@ -104,7 +97,6 @@ impl Wallet {
     pub fn collect(
         &self,
         text: &str,
-        verifiers: Verifiers,
         missing: &dyn Fn(&[Address]) -> Vec<Address>,
     ) -> Result<Vec<Signature>, Failure> {
         let check = |own: Address| match missing(&[]).contains(&own) {
@@ -114,7 +106,7 @@ impl Wallet {
             }
         };
         self.known_address()?.map_or(Ok(()), check)?;
-        let first = self.approve(text, verifiers)?;
+        let first = self.approve(text)?;
         let own = first.recover(text).map_err(|error| Failure::because(Exit::Failed, &error))?.address();
         check(own)?;
         let (mut signatures, mut signers) = (vec![first], vec![own]);
@@ -126,7 +118,7 @@ impl Wallet {
             let mut local = self.cosigners.0.iter().map(|key| (key, key.public_key().address()));
             let (signature, signer) = match local.find(|(_, address)| wanted.contains(address)) {
                 Some((key, address)) => (key.sign(text), address),
-                None => external::cosign(&wanted, text, verifiers.summary(text)?.as_deref())?,
+                None => external::cosign(&wanted, text, orama_wallet::summary(text).as_deref())?,
             };
             signatures.push(signature);
             signers.push(signer);

@@ -12,9 +12,7 @@ fn a_former_wallet_decrypts_and_the_current_one_signs_whichever_is_the_cosigner(
     for (first, second) in [(1, 2), (2, 1)] {
         let wallet = Wallet { cosigners: Cosigners(vec![key(second)]), ..Wallet::from(key(first)) };
         assert_eq!(*wallet.open_key_of(&former, &sealed).unwrap(), [7; 32]);
-        wallet.signatures_for(&current.into(), "unlock", Verifiers::Any).unwrap()[0]
-            .verify("unlock", &current)
-            .unwrap();
+        wallet.signatures_for(&current.into(), "unlock").unwrap()[0].verify("unlock", &current).unwrap();
     }
     assert!(Wallet::from(key(2)).open_key_of(&former, &sealed).is_err());
 }

@@ -69,7 +69,7 @@ pub fn cosign(
     })
 }
 
-/// A cosigner who was asked for the summary may have signed the whole text, as an older CLI does.
+/// A cosigner who was asked for the summary may have signed the whole text, whose hex the request shows.
 fn marked(pasted: Signature, text: &str, wallets: &[Address]) -> Signature {
     let is_whole = pasted.recover(text).is_ok_and(|key| wallets.contains(&key.address()));
     if is_whole { pasted } else { pasted.over_summary() }

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 
 use super::{ADDRESS_TEXT, Signer, Wallet, decrypt, keyring};
 use crate::failure::{Exit, Failure};
-use crate::gateway::{CallError, Gateway};
+use crate::gateway::Gateway;
 use crate::output::Output;
 
 type Key = Zeroizing<[u8; 32]>;
@@ -77,15 +77,7 @@ impl SealingKey {
     fn send(key: Option<String>, wallet: &Address, gateway: &Gateway) -> Result<(), Failure> {
         let doing = "cannot give the gateway the sealing key for its backups";
         let choice = SealingKeyChoice { key: key.clone(), wallet: Some(wallet.to_string()) };
-        match gateway.post(SEALING_KEY_PATH, &choice) {
-            Ok(_) => Ok(()),
-            // An older gateway always seals to the wallet.
-            Err(CallError::Status { status: 404 | 405, .. }) if key.is_none() => Ok(()),
-            Err(error @ CallError::Status { status: 404 | 405, .. }) => {
-                Err(error.into_failure(doing).next("update the gateway, or use a wallet that can decrypt"))
-            }
-            Err(error) => Err(error.into_failure(doing)),
-        }
+        gateway.post(SEALING_KEY_PATH, &choice).map(drop).map_err(|error| error.into_failure(doing))
     }
 
     pub fn has_passphrase(&self) -> bool {

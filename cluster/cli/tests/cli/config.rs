@@ -5,7 +5,6 @@ use std::sync::Mutex;
 
 use orama_config::settings::Document;
 use orama_config::statement::Authority;
-use orama_protocol::signing::SIGNING_PATH;
 use orama_protocol::statement::{OwnerStatement, SETTINGS_HISTORY_PATH};
 use orama_wallet::SecretKey;
 use serde_json::{Value, json};
@@ -31,15 +30,6 @@ fn cluster(silent: Value) -> FakeGateway {
         if request.line.ends_with(SETTINGS_HISTORY_PATH) {
             return ok(&json!({ "revisions": *history }).to_string());
         }
-        if request.line.ends_with(SIGNING_PATH) {
-            // The gateway is updated after the first statement.
-            let obstacle = (!held.contains_key("finalize")).then_some("a node may still roll back");
-            return if held.is_empty() {
-                error(404, "no such route")
-            } else {
-                ok(&json!({ "obstacle": obstacle }).to_string())
-            };
-        }
         if request.line.ends_with("/v1/fleet/report") {
             return ok(REPORT);
         }
@@ -54,10 +44,14 @@ fn cluster(silent: Value) -> FakeGateway {
             history.push(json!({ "statement": OwnerStatement { secret: None, body, ..statement.clone() } }));
         }
         let cut_off = held.get("settings").filter(|settings| settings.body.contains("nosuch"));
-        let progress =
-            cut_off.map(|settings| json!({ "sequence": settings.sequence, "network": "reverted" }));
         let is_slow = history.len() == 1 && held.values().any(|it| it.body.contains("slow"));
-        let progress = progress.or(is_slow.then(|| json!({ "sequence": 1, "network": "pending" })));
+        let network = match cut_off {
+            Some(_) => "reverted",
+            None if is_slow => "pending",
+            None => "done",
+        };
+        let sequence = held.get("settings").map_or(0, |settings| settings.sequence);
+        let progress = json!({ "sequence": sequence, "network": network });
         let head = |it: &OwnerStatement| json!({ "sequence": it.sequence, "sha256": it.sha256() });
         let node = json!({
             "held": held.iter().map(|(kind, it)| (kind, head(it))).collect::<BTreeMap<_, _>>(),
@@ -132,7 +126,6 @@ fn a_credential_comes_from_stdin_moves_no_label_and_outlives_a_revert() {
     let (first, ran) = run("service credential app token --file -", "hunter2\n");
     assert_eq!(first.credentials()["app"].as_ref().unwrap().get("token"), Some("hunter2"), "{ran:?}");
     assert_eq!(Vec::from_iter(&first.lenient().0.members["eu"]), ["node-10.0.0.9"]);
-    assert!(ran.err.contains("may still roll back"), "{ran:?}");
 
     let (second, _) = run("service credential db key --file -", "hunter3");
     let (reverted, ran) = run("config revert 2", "");
@@ -304,19 +297,14 @@ fn the_owner_finalizes_the_release_that_the_nodes_run() {
 }
 
 #[test]
-fn long_settings_are_signed_whole_until_every_node_verifies_a_summary() {
+fn a_wallet_signs_the_summary_of_long_settings_and_shows_them_whole() {
     let (orama, gateway) = (Orama::new(), cluster(json!({})));
-    let is_summarized = |channel: &str, said: &str| {
-        let labels = (0..40).map(|it| format!("[label.rack-{it}.update]\nchannel = '{channel}'\n"));
-        let ran = apply(&orama, &gateway, &Vec::from_iter(labels).concat(), "--yes");
-        assert!(ran.code == 0 && ran.err.contains(said), "{ran:?}");
-        submitted(&gateway).last().unwrap().signatures[0].starts_with('s')
-    };
-    assert!(!is_summarized("one", "too old") && !is_summarized("two", "may still roll back"));
-    assert_eq!(orama.at(&gateway, &["release", "finalize", "--yes", "--rw", fake_rw()]).code, 0);
-    assert!(is_summarized("three", "[label.rack-9.update]"));
-
+    let labels = (0..40).map(|it| format!("[label.rack-{it}.update]\nchannel = 'beta'\n"));
+    let ran = apply(&orama, &gateway, &String::from_iter(labels), "--yes");
+    assert!(ran.code == 0 && ran.err.contains("[label.rack-9.update]"), "{ran:?}");
     let statement = submitted(&gateway).pop().unwrap();
+    assert!(statement.signatures[0].starts_with('s'));
+
     let hex = base16ct::lower::encode_string(statement.text().as_bytes());
     let ran = orama.run(&["owner", "sign", &hex, "--summary", "--yes", "--rw", fake_rw()], "");
     assert!(ran.err.contains(&statement.body) && ran.out.trim() == &statement.signatures[0][1..], "{ran:?}");

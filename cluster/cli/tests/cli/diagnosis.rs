@@ -1,4 +1,4 @@
-//! `node logs`, `node doctor` and `node inspect` against current and older gateways.
+//! `node logs`, `node doctor` and `node inspect`.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -9,14 +9,6 @@ use crate::support::{Answer, FakeGateway, Orama, error, ok};
 
 fn page(excerpt: Value, cursor: &str) -> Answer {
     ok(&json!({ "logs": { "rqlite": excerpt }, "cursor": cursor }).to_string())
-}
-
-/// A gateway without the search route; `tail` gets the number of earlier requests.
-fn older(tail: impl Fn(usize) -> String + Send + 'static) -> FakeGateway {
-    FakeGateway::start(move |request, before| match request.line.contains("/search") {
-        true => error(404, "no such path"),
-        false => ok(&json!({ "rqlite": tail(before) }).to_string()),
-    })
 }
 
 /// Follows until a line ends with `last`. Returns the lines without their prefix, and stderr.
@@ -80,15 +72,6 @@ fn json_lines_have_one_record_per_log_line() {
 }
 
 #[test]
-fn an_older_node_is_searched_as_far_as_it_allows_and_the_limit_is_named() {
-    let gateway = older(|_| format!("?[1;31mERROR?[0m what?[sic]\n{}", "fine\n".repeat(500)));
-    let ran = Orama::new().at(&gateway, &["node", "logs", "n", "--grep", "ERROR what"]);
-    assert_eq!((ran.code, ran.out.as_str()), (0, "ERROR what?[sic]\n"), "{ran:?}");
-    assert!(ran.err.contains("too old to search logs, so only the last 1000 lines"), "{ran:?}");
-    assert_eq!(gateway.requests()[1].line, "GET /v1/node/logs?node_id=n&lines=1000");
-}
-
-#[test]
 fn following_prints_a_whole_burst_and_announces_a_gap() {
     let gateway =
         FakeGateway::start(|request, _| match request.line.split_once("cursor=").map(|parts| parts.1) {
@@ -98,9 +81,6 @@ fn following_prints_a_whole_burst_and_announces_a_gap() {
         });
     let (lines, err) = follow(&gateway, "end");
     assert!(lines.len() == 3001 && err.contains("lines may be missing here"), "{} {err}", lines.len());
-
-    let (lines, err) = follow(&older(|before| if before < 2 { "one\n" } else { "end\n" }.into()), "end");
-    assert!(lines == ["one", "end"] && err.contains("lines of rqlite may be missing"), "{lines:?} {err}");
 }
 
 #[test]
@@ -118,17 +98,12 @@ fn the_doctor_prints_the_fix_and_fails_only_for_a_failed_check() {
 }
 
 #[test]
-fn an_inspection_is_a_table_and_an_older_node_is_told_from_an_unknown_one() {
+fn an_inspection_is_a_table_and_an_unknown_node_is_not_found() {
     let disks = json!({ "disks": [{ "name": "volume", "used_bytes": 3_u64 << 30, "used_inodes": 7 }], "notes": ["cut short"] });
     let ran =
         Orama::new().at(&FakeGateway::answering(ok(&disks.to_string())), &["node", "inspect", "disks", "n"]);
     assert!(ran.code == 0 && ran.out.contains("volume  3.0 GiB") && ran.err.contains("cut short"), "{ran:?}");
-    let gateway = FakeGateway::start(|request, _| match request.line.as_str() {
-        "GET /v1/node/status?node_id=old" => ok("{}"),
-        _ => error(404, "not found"),
-    });
-    let ran = Orama::new().at(&gateway, &["node", "inspect", "sockets", "old"]);
-    assert!(ran.code == 1 && ran.err.contains("too old"), "{ran:?}");
+    let gateway = FakeGateway::answering(error(404, "not found"));
     assert_eq!(Orama::new().at(&gateway, &["node", "inspect", "sockets", "gone"]).code, 5);
 }
 

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use orama_backup::frames::Frame;
 use orama_protocol::backup::{DUMP_FILE, RESTORE_BEGIN_PATH, RESTORE_SWITCH_PATH};
+use orama_protocol::errors::ErrorCode;
 use orama_testing::net::reserved_port;
 use orama_wallet::{SecretKey, archive};
 
-use crate::support::{Answer, FakeGateway, Orama, Ran, Request, error, fake_rw, ok, unavailable};
+use crate::support::{Answer, FakeGateway, Orama, Ran, Request, coded, error, fake_rw, ok, unavailable};
 
 const RENAME: &str = "cluster rename new";
 const START: &str = "node command start n";
@@ -125,7 +126,7 @@ fn only_the_second_run_of_an_unanswered_restore_accepts_that_it_is_done() {
     let has_failed = Cell::new(false);
     let gateway = FakeGateway::start(move |_, _| match has_failed.replace(true) {
         false => error(503, "the leader did not answer"),
-        true => error(409, orama_protocol::backup::RESTORED_BEFORE),
+        true => coded(ErrorCode::AlreadyRestored, "it was restored before"),
     });
     let run = |()| orama.at(&gateway, &["cluster", "restore", "backup", "--yes", "--rw", fake_rw()]).code;
     assert_eq!([(); 3].map(run), [1, 0, 1]);

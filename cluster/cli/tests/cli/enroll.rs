@@ -2,9 +2,10 @@
 
 use std::cell::Cell;
 
+use orama_protocol::errors::ErrorCode;
 use orama_testing::net::reserved_port;
 
-use crate::support::{Answer, FakeGateway, Orama, Request, error, ok, unavailable};
+use crate::support::{Answer, FakeGateway, Orama, Request, coded, error, ok, unavailable};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 const STATE: &str = "GET /v1/node/enroll/recovery";
@@ -22,7 +23,7 @@ fn sighting(phase: &str, healthy: bool, detail: &str) -> Answer {
     ok(&serde_json::json!({ "at": "2026-01-01T00:00:00Z", "nodes": [node] }).to_string())
 }
 
-/// An older gateway, which does not report the state of an enrollment. Those requests are not counted.
+/// A gateway that has no record of the enrollment. The requests for it are not counted.
 fn stateless(answer: impl Fn(&Request, usize) -> Answer + Send + 'static) -> FakeGateway {
     let count = Cell::new(0);
     FakeGateway::start(move |request, _| match request.line.as_str() {
@@ -206,7 +207,7 @@ fn the_key_that_the_node_shows_is_handed_on_and_a_slow_connection_of_the_node_wa
     let shown = format!(r#"{{"code":"7K3M9QXZ","expires":"","wireguard_public_key":"{KEY}"}}"#);
     let node = FakeGateway::answering(ok(&shown));
     let gateway = stateless(|_, before| match before {
-        0 => error(404, "no node is waiting with this code"),
+        0 => coded(ErrorCode::UnknownRegistrationCode, "no node is waiting with this code"),
         _ => ok(ENROLLED),
     });
     let port = node.address.port().to_string();
@@ -222,11 +223,15 @@ fn the_key_that_the_node_shows_is_handed_on_and_a_slow_connection_of_the_node_wa
 fn what_the_gateway_refuses_is_explained() {
     for (answer, code, expected) in [
         (error(401, "this invite was used"), 4, "api.key node invite`"),
-        (error(404, "no node is waiting with this code"), 5, "check the code"),
+        (coded(ErrorCode::UnknownRegistrationCode, "no node is waiting with this code"), 5, "check the code"),
         (error(409, "another operator is enrolling it"), 1, "another operator is enrolling it"),
         (error(409, "give --recovery FILE"), 1, "then try again: the invite was not used up"),
         (error(502, "mesh is down"), 3, "mesh is down"),
-        (error(502, "but this node's clock says 2025-01-01T00:00:00Z"), 3, "the node's clock is wrong"),
+        (
+            coded(ErrorCode::ClockMismatch, "but this node's clock says 2025-01-01T00:00:00Z"),
+            3,
+            "the node's clock is wrong",
+        ),
         (ok("[]"), 1, "cannot tell whether the node is enrolled"),
     ] {
         let (node, gateway) = (node(), FakeGateway::answering(answer));

@@ -86,9 +86,7 @@ fn what_fits_only_one_node_is_refused_before_any_request() {
 fn the_code_and_not_the_message_decides_whether_a_saved_invite_is_deleted() {
     for (refusal, is_deleted) in [
         (coded(ErrorCode::InviteUnusable, "it has expired"), true),
-        (error(401, "the invite token has expired"), true),
         (coded(ErrorCode::InviteInUse, "the invite is busy"), false),
-        (error(401, "the invite token is being used by another enrollment right now"), false),
         (coded(ErrorCode::Unauthorized, "the invite is fine, but something else is not"), false),
     ] {
         let gateway = FakeGateway::start(move |request, before| match request.line.as_str() {

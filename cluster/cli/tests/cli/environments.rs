@@ -249,12 +249,6 @@ fn each_cluster_has_its_own_sign_in() {
 }
 
 #[test]
-fn an_older_gateway_cannot_be_renamed() {
-    let ran = Orama::new().at(&FakeGateway::answering(error(404, "no route")), &["cluster", "rename", "x"]);
-    assert!(ran.code == 5 && ran.err.contains("update the gateway"), "{ran:?}");
-}
-
-#[test]
 fn a_saved_wallet_is_used_only_for_its_environment() {
     let orama = operator();
     let address = owner().public_key().address().to_string();

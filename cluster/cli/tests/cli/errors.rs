@@ -1,10 +1,10 @@
-//! Exit statuses and next steps, for refusals with a code and for those of earlier releases.
+//! Exit statuses and next steps after a refusal.
 
 use orama_protocol::errors::ErrorCode;
 use orama_testing::net::reserved_port;
 use serde_json::Value;
 
-use crate::support::{FakeGateway, Orama, coded, error};
+use crate::support::{FakeGateway, Orama, coded};
 
 const RESTART: [&str; 5] = ["node", "restart", "node-10.0.0.4", "--service", "web"];
 
@@ -25,12 +25,11 @@ fn a_refusal_is_reported_with_the_code_and_the_exit_status_of_the_table() {
 #[test]
 fn an_unknown_service_gets_no_hint_about_node_ids() {
     let message = "there is no service web on this node";
-    for refusal in [coded(ErrorCode::UnknownService, message), error(404, message)] {
-        let ran = Orama::new().at(&FakeGateway::answering(refusal), &RESTART);
-        assert!(ran.code == 5 && ran.err.contains("lists a node's services"), "{ran:?}");
-        assert!(!ran.err.contains("their ids"), "{ran:?}");
-    }
-    let ran = Orama::new().at(&FakeGateway::answering(error(404, "no node node-10.0.0.4")), &RESTART);
+    let ran = Orama::new().at(&FakeGateway::answering(coded(ErrorCode::UnknownService, message)), &RESTART);
+    assert!(ran.code == 5 && ran.err.contains("lists a node's services"), "{ran:?}");
+    assert!(!ran.err.contains("their ids"), "{ran:?}");
+    let gateway = FakeGateway::answering(coded(ErrorCode::UnknownNode, "no node node-10.0.0.4"));
+    let ran = Orama::new().at(&gateway, &RESTART);
     assert!(ran.code == 5 && ran.err.contains("node list` lists the nodes and their ids"), "{ran:?}");
 }
 

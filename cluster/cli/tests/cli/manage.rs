@@ -1,9 +1,10 @@
 //! Status, logs, commands, leave, invites and the fleet report.
 
+use orama_protocol::errors::ErrorCode;
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 
-use crate::support::{API_KEY, Answer, FakeGateway, Orama, Request, error, ok};
+use crate::support::{API_KEY, Answer, FakeGateway, Orama, Request, coded, error, ok};
 use crate::tls::{Authority, SELF_HOSTED};
 
 fn report(nodes: &str) -> Answer {
@@ -169,15 +170,17 @@ fn open_invites_are_listed_and_withdrawn() {
     assert_eq!(gateway.requests()[1].line, "POST /v1/node/invite/withdraw");
 }
 
+fn logs(excerpts: &str) -> Answer {
+    ok(&format!(r#"{{"logs":{excerpts},"cursor":""}}"#))
+}
+
 #[test]
 fn logs_of_one_service_come_bare_and_of_several_with_headings() {
     let gateway = FakeGateway::start(|request, _| {
-        if request.line.contains("/logs/search") {
-            error(404, "no such path")
-        } else if request.line.contains("service=") {
-            ok(r#"{"rqlite":"one\ntwo\u001b[31m\n"}"#)
+        if request.line.contains("service=") {
+            logs(r#"{"rqlite":{"text":"one\ntwo\n"}}"#)
         } else {
-            ok(r#"{"agent":"a\n","rqlite":"r\n"}"#)
+            logs(r#"{"agent":{"text":"a\n"},"rqlite":{"text":"r\n"}}"#)
         }
     });
     let orama = Orama::new();
@@ -185,11 +188,13 @@ fn logs_of_one_service_come_bare_and_of_several_with_headings() {
     assert_eq!((ran.code, ran.out.as_str()), (0, "one\ntwo\n"));
     let ran = orama.at(&gateway, &["node", "logs", "--node-id", "n"]);
     assert_eq!(ran.out, "==> agent <==\na\n==> rqlite <==\nr\n");
-    let lines = gateway.requests().into_iter().map(|request| request.line);
-    let lines: Vec<String> = lines.filter(|line| !line.contains("/search")).collect();
+    let lines: Vec<String> = gateway.requests().into_iter().map(|request| request.line).collect();
     assert_eq!(
         lines,
-        ["GET /v1/node/logs?node_id=n&service=rqlite&lines=5", "GET /v1/node/logs?node_id=n&lines=100"]
+        [
+            "GET /v1/node/logs/search?node_id=n&service=rqlite&lines=5",
+            "GET /v1/node/logs/search?node_id=n&lines=100"
+        ]
     );
 }
 
@@ -198,8 +203,7 @@ fn several_nodes_are_asked_at_once_and_each_line_says_whose_it_is() {
     let gateway = FakeGateway::start(|request, _| match &request.line {
         line if line.contains("fleet/report") => report(&format!("{GOOD},{BAD},{PEER}")),
         line if line.contains("10.0.0.5") => error(502, "no answer"),
-        line if line.contains("/logs/search") => error(404, "no such path"),
-        _ => ok(r#"{"agent":"a\n","rqlite":"one\ntwo\n"}"#),
+        _ => logs(r#"{"agent":{"text":""},"rqlite":{"text":"one\ntwo\n"}}"#),
     });
     let ran = Orama::new().at(&gateway, &["node", "logs", "--all", "--grep", "o"]);
     assert_eq!(ran.out, "node-10.0.0.4 rqlite: one\nnode-10.0.0.4 rqlite: two\n", "{ran:?}");
@@ -230,7 +234,8 @@ fn refusals_are_a_table_with_patches_or_the_answer_as_received() {
 
 #[test]
 fn a_service_that_a_node_does_not_have_is_not_found() {
-    let gateway = FakeGateway::answering(error(400, "service must be one of rqlite, or all"));
+    let gateway =
+        FakeGateway::answering(coded(ErrorCode::InvalidService, "service must be one of rqlite, or all"));
     for what in ["logs", "refusals"] {
         let ran = Orama::new().at(&gateway, &["node", what, "n", "--service", "nosuch"]);
         assert!(ran.code == 5 && ran.err.contains("must be one of rqlite"), "{ran:?}");
@@ -325,7 +330,9 @@ fn the_owners_wallet_signs_the_removal_and_nothing_else() {
             "GET /v1/node/dismissal?node_id=node-10.0.0.4" => {
                 ok(&serde_json::json!({ "statement": text }).to_string())
             }
-            _ if !request.body.contains(&signature) => error(403, "it needs the word of the owner"),
+            _ if !request.body.contains(&signature) => {
+                coded(ErrorCode::OwnerSignatureNeeded, "it needs the word of the owner")
+            }
             "POST /v1/node/revoke" => ok(r#"{"status":"revoked","node_id":"node-10.0.0.4","guardians":[]}"#),
             _ => ok(r#"{"status":"removed","wg_ip":"10.0.0.4"}"#),
         })
@@ -651,6 +658,9 @@ fn rebooting(lost: &'static str) -> FakeGateway {
         let mut looks = looks.lock().unwrap();
         if let Some(id) = request.line.strip_prefix("POST /v1/node/command?node_id=node-") {
             assert!(looks.values().all(|since| *since > 2), "the one before is not back");
+            if looks.contains_key(lost) {
+                return coded(ErrorCode::OverBudget, "two of three would be down");
+            }
             looks.insert(id.into(), 0);
             return ok(r#"{"status":"rebooting"}"#);
         }
@@ -685,12 +695,14 @@ fn a_rolling_reboot_waits_for_each_node_and_stops_at_one_that_stays_sick() {
     assert_eq!(run(&gateway, "--rolling --label eu"), (0, 2));
     let gateway = rebooting("10.0.0.4");
     assert_eq!(run(&gateway, "--rolling --all --wait 4s"), (6, 1));
-    assert_eq!(run(&gateway, "10.0.0.5 --wait 1s"), (6, 1), "two of three would be down");
+    let ran = Orama::new().at(&gateway, &["node", "reboot", "10.0.0.5", "--wait", "1s"]);
+    assert!(ran.code == 6 && ran.err.contains("two of three would be down"), "{ran:?}");
 }
 
 #[test]
 fn several_nodes_wait_for_the_budget_and_one_is_refused() {
-    let over = || error(409, "over the disruption budget: without it, rqlite would lose quorum");
+    let over =
+        || coded(ErrorCode::OverBudget, "over the disruption budget: without it, rqlite would lose quorum");
     let refusing_once = || {
         FakeGateway::start(
             move |_, before| if before == 1 { over() } else { ok(r#"{"status":"restarted"}"#) },
@@ -710,12 +722,14 @@ fn several_nodes_wait_for_the_budget_and_one_is_refused() {
 }
 
 #[test]
-fn a_reboot_leaves_the_decision_to_a_gateway_with_a_budget() {
+fn a_reboot_waits_until_the_gateways_budget_allows_it() {
     let commands = std::sync::atomic::AtomicU32::new(0);
     let gateway = FakeGateway::start(move |request, _| {
         let is_command = request.line.starts_with("POST");
         match (is_command, commands.fetch_add(is_command.into(), std::sync::atomic::Ordering::Relaxed)) {
-            (true, 0) => error(409, "over the disruption budget: node-10.0.0.5 is rebooting"),
+            (true, 0) => {
+                coded(ErrorCode::OverBudget, "over the disruption budget: node-10.0.0.5 is rebooting")
+            }
             (true, _) => ok(r#"{"status":"rebooting"}"#),
             (false, commands) => {
                 let node = GOOD.replace("3700", if commands < 2 { "3700" } else { "0" });

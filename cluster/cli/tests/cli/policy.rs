@@ -41,23 +41,10 @@ fn profiles_sets_and_units_mean_the_same_in_every_encoding() {
 }
 
 #[test]
-fn check_warns_of_tightened_defaults_until_the_profile_decides() {
-    let place = Orama::new();
-    let old = GOOD.replace("\"base\"", "\"base\", \"network\"")
-        + "[cgroup]\npids = 9\nmemory_bytes = 1048576\n[landlock]\ntcp_bind = [8080]\ntcp_connect = [443]\n";
-    place.file("old.toml", &old);
-    let ran = place.run(&["policy", "check", "old.toml"], "");
-    assert!(ran.code == 0 && ran.out.ends_with("no errors, 2 warnings\n"), "{ran:?}");
-    for fix in ["add [firewall] with", "set `nofile` in [rlimits]", "syscalls = [\"execve\"]"] {
-        assert!(ran.out.contains(fix), "{fix}: {ran:?}");
-    }
-    assert_eq!(place.run(&["policy", "check", "--strict", "old.toml"], "").code, 1);
-    place.file("new.toml", &(old + "[firewall]\n"));
+fn the_shipped_profiles_pass_the_strict_check() {
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../policies");
-    for path in ["new.toml", shipped] {
-        let ran = place.run(&["policy", "check", "--strict", path], "");
-        assert_eq!(ran.code, 0, "{ran:?}");
-    }
+    let ran = Orama::new().run(&["policy", "check", "--strict", shipped], "");
+    assert_eq!(ran.code, 0, "{ran:?}");
 }
 
 #[test]

@@ -251,13 +251,13 @@ fn nothing_is_enrolled_when_the_key_could_not_be_kept() {
     let sound = || gateway(copy(&node), answer(node_address(3)), there);
     let posted = |gateway: &FakeGateway| gateway.requests().iter().any(|one| one.line.starts_with("POST"));
     orama.file("taken.toml", "");
-    let old = FakeGateway::answering(error(404, "there is nothing at this path"));
+    let refusing = FakeGateway::answering(error(401, "the invite has expired"));
     let stranger = SecretKey::from_bytes(&[0x22; 32]).unwrap();
     let without = ok(r#"{"code":"7K3M9QXZ","expires":""}"#);
     for (page, gateway, file, code, words) in [
         (page(&node, &owner()), sound(), "taken.toml", 2, "already"),
         (page(&node, &owner()), sound(), "no/where.toml", 2, "cannot write"),
-        (page(&node, &owner()), old, "a.toml", 1, "does not support recovery keys"),
+        (page(&node, &owner()), refusing, "a.toml", 4, "the invite has expired"),
         (page(&node, &stranger), sound(), "b.toml", 4, "not the owner's wallet"),
         (FakeGateway::answering(without), sound(), "c.toml", 1, "names no owner"),
     ] {

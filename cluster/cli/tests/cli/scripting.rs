@@ -256,20 +256,15 @@ fn a_secret_is_printed_only_for_a_service_that_exists() {
 }
 
 #[test]
-fn labels_are_changed_atomically_or_replaced_on_an_older_gateway() {
-    for (is_old, expected) in [
-        (false, json!({ "node_id": "node-10.0.0.4", "add": ["eu"], "remove": ["us"] })),
-        (true, json!({ "node_id": "node-10.0.0.4", "labels": ["eu"] })),
-    ] {
-        let gateway = FakeGateway::start(move |request, _| match request.line.as_str() {
-            "GET /v1/fleet/report" => report(&[node(4, 60, true)]),
-            "POST /v1/node/label/change" if is_old => error(404, "no such path"),
-            _ => ok(r#"{"node_id":"node-10.0.0.4","labels":["eu"]}"#),
-        });
-        let ran = Orama::new().at(&gateway, &words("node label 10.0.0.4 --add eu --remove us"));
-        assert!(ran.code == 0 && ran.out.contains("node-10.0.0.4  eu"), "{ran:?}");
-        assert_eq!(serde_json::from_str::<Value>(&gateway.requests().pop().unwrap().body).unwrap(), expected);
-    }
+fn labels_are_changed_atomically() {
+    let gateway = FakeGateway::start(|request, _| match request.line.as_str() {
+        "GET /v1/fleet/report" => report(&[node(4, 60, true)]),
+        _ => ok(r#"{"node_id":"node-10.0.0.4","labels":["eu"]}"#),
+    });
+    let ran = Orama::new().at(&gateway, &words("node label 10.0.0.4 --add eu --remove us"));
+    assert!(ran.code == 0 && ran.out.contains("node-10.0.0.4  eu"), "{ran:?}");
+    let sent: Value = serde_json::from_str(&gateway.requests().pop().unwrap().body).unwrap();
+    assert_eq!(sent, json!({ "node_id": "node-10.0.0.4", "add": ["eu"], "remove": ["us"] }));
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn genesis_names_the_sealing_key_only_for_a_wallet_that_needs_one() {
             match serde_json::from_str::<GenesisRequest>(&request.body) {
                 Ok(signed) => {
                     *seen.lock().unwrap() = Some(named_in(&signed.statement).1);
-                    error(400, "statement: this statement has 6 lines, not 7")
+                    error(400, "the node refuses the statement")
                 }
                 Err(_) => ok(&shown),
             }
@@ -105,7 +105,7 @@ fn genesis_names_the_sealing_key_only_for_a_wallet_that_needs_one() {
     let key = plant(&orama);
     let (named, said) = genesis(&orama, PASSPHRASE);
     assert_eq!(named, Some(Some(key.public_key())));
-    assert!(said.contains("does not support sealing keys"), "{said}");
+    assert!(said.contains("the node refuses the statement"), "{said}");
 }
 
 #[test]

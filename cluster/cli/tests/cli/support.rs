@@ -34,11 +34,14 @@ pub fn ok(body: &str) -> Answer {
     Answer::Json(200, body.to_owned())
 }
 
+/// A refusal with the general code of its status.
 pub fn error(status: u16, text: &str) -> Answer {
-    Answer::Json(status, serde_json::json!({ "error": text }).to_string())
+    Answer::Json(
+        status,
+        serde_json::json!(ErrorResponse::new(ErrorCode::of_status(status), text)).to_string(),
+    )
 }
 
-/// A refusal of this release. [`error`] is one of an earlier release, which has no code.
 pub fn coded(code: ErrorCode, text: &str) -> Answer {
     Answer::Json(code.status(), serde_json::json!(ErrorResponse::new(code, text)).to_string())
 }

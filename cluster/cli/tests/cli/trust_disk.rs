@@ -12,8 +12,8 @@ use crate::support::{FakeGateway, Orama, Ran, error, fake_rw, ok};
 
 const SUBMIT: &str = "POST /v1/cluster/statement";
 
-/// Node 2 was demoted, and 3 and 4 have left. Like release 0.4, a gateway that `is_old` only stores the statement.
-fn cluster(is_old: bool) -> FakeGateway {
+/// Node 2 was demoted, and 3 and 4 have left. While it `is_rotating`, the gateway only stores the statement.
+fn cluster(is_rotating: bool) -> FakeGateway {
     let owner = SecretKey::from_bytes(&[0x11; 32]).unwrap().public_key().address();
     let exposed = RefCell::new([2, 3, 4].map(|last| format!("node-10.0.0.{last}")).to_vec());
     FakeGateway::start(move |request, _| match request.line.as_str() {
@@ -30,7 +30,9 @@ fn cluster(is_old: bool) -> FakeGateway {
             let statement: OwnerStatement = serde_json::from_str(&request.body).unwrap();
             Authority::owner(owner, "id").verify(&statement).unwrap();
             let trusted: TrustedDisks = body(&statement).unwrap();
-            exposed.borrow_mut().retain(|id| is_old || trusted.epoch != 7 || !trusted.nodes.contains(id));
+            exposed
+                .borrow_mut()
+                .retain(|id| is_rotating || trusted.epoch != 7 || !trusted.nodes.contains(id));
             ok(r#"{"kind":"trusted-disks","sequence":1,"nodes":{}}"#)
         }
         "GET /v1/node/dismissal?node_id=node-10.0.0.3" => ok("{}"),
@@ -64,5 +66,5 @@ fn the_owner_signs_once_and_only_for_removed_nodes() {
 #[test]
 fn a_gateway_that_ignores_the_statement_is_no_success() {
     let ran = trust(&cluster(true), &["node-10.0.0.3", "--yes"]);
-    assert!(ran.code == 1 && ran.err.contains("update the cluster"), "{ran:?}");
+    assert!(ran.code == 1 && ran.err.contains("let a running rotation finish"), "{ran:?}");
 }

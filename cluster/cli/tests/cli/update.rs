@@ -1,6 +1,8 @@
 //! `orama node update`, and what status and report say of updates.
 
-use crate::support::{Answer, FakeGateway, Orama, error, ok};
+use orama_protocol::errors::ErrorCode;
+
+use crate::support::{Answer, FakeGateway, Orama, coded, error, ok};
 
 /// A node's report; `update` is its `os_update`.
 fn node(last: u8, version: &str, update: &str) -> String {
@@ -365,7 +367,7 @@ fn a_node_that_refuses_its_rollback_fails_the_command() {
 #[test]
 fn a_locked_node_is_not_waited_for_in_a_rollback() {
     for (phase, code, commands) in [("waiting-for-peers", 1, 2), ("running", 0, 3)] {
-        let gateway = rolling_back(phase, || error(503, "the volume is not open"));
+        let gateway = rolling_back(phase, || coded(ErrorCode::NodeLocked, "the volume is not open"));
         let ran = Orama::new().at(&gateway, &["node", "rollback", "--all", "--yes"]);
         assert_eq!((ran.code, posts(&gateway).len() - 1), (code, commands), "{phase}: {ran:?}");
     }

@@ -88,8 +88,8 @@ fn gateway_tls(secret: &str) -> Arc<rustls::ServerConfig> {
     Arc::new(config.unwrap())
 }
 
-/// Returns the log of the node's gateway. An old one has no route for the cluster's name.
-fn start_node(ip: &str, token: String, is_old: bool) -> Log {
+/// Returns the log of the node's gateway.
+fn start_node(ip: &str, token: String) -> Log {
     let (tls, key) = (gateway_tls(&token), PrivateKey::generate().public().to_string());
     let has_receipt = AtomicBool::new(false);
     listen((ip, 9999), None, move |request, _| match request.line.as_str() {
@@ -125,7 +125,6 @@ fn start_node(ip: &str, token: String, is_old: bool) -> Log {
         }
         "GET /v1/node/recovery/copies" => ok(r#"{"writable":false,"nodes":[]}"#),
         "POST /v1/node/invite" => error(403, "no invites here"),
-        "POST /v1/cluster/name" if is_old => error(404, "no such route"),
         _ => ok(r#"{"at":"2026-01-01T00:00:00Z","nodes":[]}"#),
     })
 }
@@ -134,7 +133,7 @@ fn start_node(ip: &str, token: String, is_old: bool) -> Log {
 fn genesis_behind_a_router_completes_without_an_added_service_and_keeps_its_wallet() {
     crate::own_network();
     start_agent();
-    let (gateway, orama) = (start_node("127.0.0.2", "d".repeat(64), false), Orama::new());
+    let (gateway, orama) = (start_node("127.0.0.2", "d".repeat(64)), Orama::new());
     orama.file("owner.json", &Keystore::write(&owner(), b"secret", Cost::Cheap).unwrap());
     let line = format!(
         "--json node enroll --genesis --address {MESH_IP}/24 --tunnel never --wait 10s \
@@ -169,8 +168,8 @@ fn each_genesis_creates_an_environment_that_needs_no_variables() {
     let genesis = |flags: &str| {
         run(&format!("node enroll --genesis --address {MESH_IP}/24 --tunnel never --node-ip {flags}"))
     };
-    let gateways = [("127.0.0.2", "a", false), ("127.0.0.3", "b", false), ("127.0.0.4", "c", true)]
-        .map(|(ip, digit, is_old)| start_node(ip, digit.repeat(64), is_old));
+    let gateways = [("127.0.0.2", "a"), ("127.0.0.3", "b"), ("127.0.0.4", "c")]
+        .map(|(ip, digit)| start_node(ip, digit.repeat(64)));
 
     let first = genesis("127.0.0.2");
     assert!(first["file"].as_str().unwrap().ends_with("/orama/nodes/node-127.1.0.1.toml"), "{first}");

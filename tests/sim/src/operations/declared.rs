@@ -36,9 +36,9 @@ impl Operations {
             .replace("data/echo", "data/extra")
             .replace("1100", "1102")
             .replace("schedule =", "# schedule =");
-        let is_too_early = |ended: &Ended| ended.error.contains("while a node may run an older release");
+        let has_no_node = |ended: &Ended| ended.error.contains("cannot read the release's profiles");
         let (command, claim) =
-            (self.add(EXTRA, &profile).unless(is_too_early), self.claim(Subject::Settings).await?);
+            (self.add(EXTRA, &profile).unless(has_no_node), self.claim(Subject::Settings).await?);
         self.count(
             Operation::AddService,
             &self.operator.request(Request::Settings { marker }, &command, dice).await,

@@ -55,8 +55,8 @@ impl Operations {
     pub(super) async fn deploy(&self, dice: &mut Dice) -> Option<()> {
         let (_claim, settings) =
             (self.claim(Subject::Settings).await?, || Request::Settings { marker: String::new() });
-        let is_too_early = |ended: &Ended| ended.error.contains("while a node may run an older release");
-        let command = Command::new(self.next_image()).unless(is_too_early);
+        let has_no_node = |ended: &Ended| ended.error.contains("cannot read the release's profiles");
+        let command = Command::new(self.next_image()).unless(has_no_node);
         self.count(Operation::Deploy, &self.operator.request(settings(), &command, dice).await)?;
         if dice.one_in(3) {
             return Some(());

@@ -114,7 +114,7 @@ impl Enrollment<'_> {
         let escrow = signed.recovery.as_ref().map(|pending| &pending.escrow);
         let wireguard_port = self.machine.forwarded_port;
         let body = gateway.post_enroll(PATH, &Body { request, escrow, wireguard_port }, token);
-        let body = body.map_err(|error| recovery::explain_old_image(refused(error, self.machine.ip)))?;
+        let body = body.map_err(|error| refused(error, self.machine.ip))?;
         gateway::decode(PATH, &body)
             .map_err(|error| error.into_failure("cannot tell whether the node is enrolled"))
     }
@@ -131,13 +131,7 @@ impl Enrollment<'_> {
             return Err(Failure::new(Exit::Unauthorized, what)
                 .next(format!("flash an image from `orama image customize IMAGE --owner {owner}`")));
         };
-        let is_introduced =
-            self.introduce(shown, Some(&current), false).map_err(|failure| match failure.code {
-                Some(ErrorCode::SignatureRejected) => {
-                    failure.next("the node's image does not support signed invites: flash a newer one")
-                }
-                _ => failure,
-            })?;
+        let is_introduced = self.introduce(shown, Some(&current), false)?;
         let machine = statement::Admission {
             node: invite.node.clone(),
             wireguard: WireguardKey::from_bytes(*node.as_bytes()),

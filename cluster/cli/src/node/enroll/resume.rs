@@ -50,7 +50,7 @@ impl Enrollment<'_> {
                 (Some(node), _) if node.connected => {
                     format!("provisioning: {}", text::printable(&node.step, 300))
                 }
-                // The node has failed, or an older gateway reports only the recovery key.
+                // The node has failed, and the gateway does not have the reason yet.
                 (None, Some(_)) if state.recovery.state == RecoveryState::Waiting => {
                     "waiting for the recovery key".into()
                 }
@@ -123,7 +123,7 @@ impl Enrollment<'_> {
             Err(error) if is_needed || error.is_transient() => {
                 Err(error.into_failure(&format!("cannot enroll the node at {}", self.machine.ip)))
             }
-            // The request reports a bad invite, and an older gateway has no such route.
+            // The request reports a bad invite.
             Err(_) => Ok(EnrollmentState::default()),
         }
     }

@@ -12,7 +12,7 @@ use orama_protocol::genesis::{GenesisConfiguration, GenesisRequest};
 use orama_wallet::statement::{Genesis, WireguardKey};
 use sha2::{Digest as _, Sha256};
 
-use super::super::recovery::{self, explain_old_image, keep_genesis_key, valid_until};
+use super::super::recovery::{self, keep_genesis_key, valid_until};
 use super::super::{EnrollArgs, Machine, claim};
 use super::gateway as own;
 use super::port::{Offer, PublicPort, open_token, token_key};
@@ -192,7 +192,7 @@ fn configure(
     files.write_beside(&file.node_id, resume::UNCOMMITTED, b"")?;
     let (path, node_id) = (files.write(file)?, file.node_id.clone());
     let undo = |failure| files.remove(&node_id).err().unwrap_or(failure);
-    let sealed = node.enroll(&request, output).map_err(explain_old_image).map_err(undo)?;
+    let sealed = node.enroll(&request, output).map_err(undo)?;
     file.agent_token = Some(open_token(file, &sealed)?);
     files.write(file)?;
     output.progress(&format!("the keys to reach the node are in {}", path.display()));

@@ -50,8 +50,7 @@ pub fn begin(
     }
     let opened = || Ok(wallet);
     let node = Direct { agent, file, wallet: &opened };
-    let Some(common) = adoption::cluster_secret(&node, output)? else { return Ok(None) };
-    let secret = common.cluster_secret;
+    let secret = adoption::cluster_secret(&node, output)?.cluster_secret;
     let common = Common::new(secret.expose(), Vec::new());
     let (certificate, key) = (common.tls_certificate("gateway"), common.secret_of(OPERATOR));
     let url = format!("https://{}", file.node_ip);
@@ -86,7 +85,7 @@ pub fn begin(
         }
     };
     until_ready(&|| {
-        adoption::register(&node, Some(secret.clone()), (false, Some(&owner)), &gateway, output).map(drop)
+        adoption::register(&node, secret.clone(), (false, Some(&owner)), &gateway, output).map(drop)
     })?;
     // With this signature, `login` needs only the wallet.
     let signature = CertificateSignature { signature };

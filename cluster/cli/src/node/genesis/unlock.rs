@@ -157,7 +157,7 @@ fn send_key<'a>(
         challenge: fresh.challenge,
         signature,
         kind: match kind {
-            // An empty kind means genesis, also to older nodes.
+            // An empty kind means genesis.
             UnlockKind::Genesis => String::new(),
             UnlockKind::Recovery => "recovery".into(),
         },

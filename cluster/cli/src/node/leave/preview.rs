@@ -2,31 +2,25 @@
 
 use orama_protocol::fleet::is_node;
 use orama_protocol::gateway::{FleetReport, NodeReport};
-use orama_protocol::keys::RECOVERY_COPIES_PATH;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::quorum::Quorum;
 use orama_protocol::states::{Keeper, NodePhase};
 
 use crate::failure::Failure;
 use crate::fleet::{self, GUARDED_NODES_MIN};
-use crate::gateway::{CallError, Gateway};
+use crate::gateway::Gateway;
 use crate::output::Output;
 
 const UNKNOWN: &str = "cannot tell what the removal changes";
 const TO_WALLET: &str = "the nodes will stop unlocking each other: until there are six again, every reboot and update \
                          needs the owner's wallet";
-const STUCK: &str = "the cluster's release cannot return keys to the wallet, so reboots and updates will be refused; \
-                     update the cluster first";
 const NO_SPARE: &str = "a key will have no guardian to spare, so reboots and updates will be refused until you add a node \
                         or a guardian host";
 
 pub fn show(node_id: &str, gateway: &Gateway, output: &Output) {
-    let gateway = gateway.for_diagnosis();
-    let can_return =
-        || !matches!(gateway.get(RECOVERY_COPIES_PATH), Err(CallError::Status { status: 404 | 405, .. }));
-    match fleet::fetch(&gateway) {
+    match fleet::fetch(&gateway.for_diagnosis()) {
         Ok((_, report)) => {
-            let lines = changes(&report.nodes, node_id, can_return).into_iter();
+            let lines = changes(&report.nodes, node_id).into_iter();
             lines.chain(rotation(&report, node_id)).for_each(|line| output.progress(&line));
         }
         Err(error) => output.warning(error.into_failure(UNKNOWN).what()),
@@ -71,9 +65,8 @@ fn rotation(report: &FleetReport, node_id: &str) -> Option<String> {
     })
 }
 
-/// One line for each change; none if `node_id` is not a member. `can_return` says whether the cluster's release
-/// returns keys to the wallet.
-fn changes(nodes: &[NodeReport], node_id: &str, can_return: impl FnOnce() -> bool) -> Vec<String> {
+/// One line for each change; none if `node_id` is not a member.
+fn changes(nodes: &[NodeReport], node_id: &str) -> Vec<String> {
     let Some(leaver) = members(nodes).find(|node| node.node_id == node_id) else { return Vec::new() };
     let staying = staying(nodes, node_id);
     if staying.is_empty() {
@@ -94,7 +87,7 @@ fn changes(nodes: &[NodeReport], node_id: &str, can_return: impl FnOnce() -> boo
     let is_split =
         |node: &&NodeReport| node.custody.as_ref().is_some_and(|key| key.keeper == Keeper::Guardians);
     if staying.iter().any(is_split) && staying.len() < GUARDED_NODES_MIN {
-        lines.push(if can_return() { TO_WALLET } else { STUCK }.into());
+        lines.push(TO_WALLET.into());
     } else if staying.iter().any(is_split) && staying.len() == GUARDED_NODES_MIN {
         lines.push("each key will have one guardian to spare; after one more removal, reboots need the owner's wallet".into());
     }
@@ -114,8 +107,8 @@ mod tests {
     use super::*;
     use crate::fleet::tests::report;
 
-    fn said(nodes: usize, can_return: bool) -> String {
-        changes(&report(nodes, 0, 5).nodes, "node-10.0.0.0", || can_return).join("\n")
+    fn said(nodes: usize) -> String {
+        changes(&report(nodes, 0, 5).nodes, "node-10.0.0.0").join("\n")
     }
 
     #[test]
@@ -139,9 +132,8 @@ mod tests {
             (3, "the databases will stop", true),
             (1, "the last node", true),
         ] {
-            assert_eq!(said(nodes, true).contains(words), is_said, "{nodes} nodes: {words}");
+            assert_eq!(said(nodes).contains(words), is_said, "{nodes} nodes: {words}");
         }
-        assert!(said(5, false).contains(STUCK) && !said(6, false).contains(STUCK));
     }
 
     #[test]

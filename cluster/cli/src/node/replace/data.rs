@@ -2,7 +2,7 @@
 //! until a backup has been restored, so that no client ever sees them empty.
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +14,6 @@ use orama_protocol::statement::{Body as _, ClusterStatements};
 
 use super::plan::Plan;
 use crate::config::homes;
-use crate::config::services::release_policies;
 use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
 use crate::gateway::Gateway;
@@ -69,8 +68,6 @@ pub struct LostData {
     pub services: LostServices,
     /// Without them, the services start empty.
     backups: Option<Box<dyn LastBackups>>,
-    /// Whether all nodes read the record of a home.
-    has_records: bool,
 }
 
 impl LostData {
@@ -81,28 +78,20 @@ impl LostData {
         (wallet, opened): (&WalletArgs, &OnceCell<Wallet>),
         (connection, gateway): (&Connection, &Gateway),
     ) -> Result<Self, Failure> {
-        let (old, state) = (plan.node_id.as_str(), statement::state(gateway)?);
-        let (settings, older) = (config::document(&state)?.lenient().0, config::older_node(gateway, &state));
-        let mut services = match older {
-            Some(_) => possibly_lost(old, &settings, &state, gateway),
-            None => lost(old, new, homes::survey(gateway, &state), &settings, &state),
-        };
+        let old = plan.node_id.as_str();
+        let state = statement::state(gateway)?;
+        let settings = config::document(&state)?.lenient().0;
+        let mut services = lost(old, new, homes::survey(gateway, &state), &settings, &state);
         // An earlier run may have made the new node their home.
         let on_new = new.map(|new| homes::status(gateway, new)).transpose()?.and_then(|it| it.own_data);
         for (name, _) in on_new.into_iter().flatten().filter(|(_, data)| data.awaits_data) {
             let home = address_of(old).filter(|_| plan.first_home_of.contains(&name));
             services.insert(name, home);
         }
-        let has_records = older.is_none();
         if services.is_empty() || args.start_empty {
-            return Ok(Self { services, backups: None, has_records });
+            return Ok(Self { services, backups: None });
         }
         let names = printable(&Vec::from_iter(services.keys().map(String::as_str)).join(", "), 300);
-        if let Some(node_id) = older {
-            let what = format!("cannot restore {names} ahead of its start: {node_id} runs an older release");
-            return Err(Failure::new(Exit::Failed, what)
-                .next("update that node, or add --start-empty and restore a backup afterwards"));
-        }
         let wallet = Wallet::find_once(wallet, opened)?;
         let found = find(&services, args.backup_file.as_deref(), (connection, gateway), wallet).map_err(
             |failure| {
@@ -111,7 +100,7 @@ impl LostData {
                     .next("name a backup with --backup-file FILE, or give the data up with --start-empty")
             },
         )?;
-        Ok(Self { services, backups: Some(found), has_records })
+        Ok(Self { services, backups: Some(found) })
     }
 
     pub fn consequences(&self) -> Vec<String> {
@@ -129,7 +118,7 @@ impl LostData {
         (gateway, state): (&Gateway, &ClusterStatements),
         output: &Output,
     ) -> Result<Document, Failure> {
-        if self.services.is_empty() || !self.has_records {
+        if self.services.is_empty() {
             return Ok(document);
         }
         let mut home = homes::record(gateway, new, statement::position(state, Document::KIND)?.0)?;
@@ -203,50 +192,9 @@ fn lost(
     found.map(|(name, data)| (name, address_of(old).filter(|_| data.generation == 0))).collect()
 }
 
-/// Nodes before release 0.6 report no homes, so the placement has to tell.
-fn possibly_lost(
-    old: &str,
-    settings: &Settings,
-    state: &ClusterStatements,
-    gateway: &Gateway,
-) -> LostServices {
-    let members = Vec::from_iter(state.nodes.keys().chain(state.silent.keys()).map(String::as_str));
-    // A service whose profile is unknown may have data too.
-    let may_have_data = |name: &String| {
-        let policies = release_policies(gateway, state, name);
-        policies.is_empty() || !policies.iter().all(|it| it.as_ref().is_ok_and(|it| !it.has_unshared_data()))
-    };
-    placed_only_on(old, settings, &members)
-        .into_iter()
-        .filter(may_have_data)
-        .map(|name| (name, None))
-        .collect()
-}
-
-fn placed_only_on(old: &str, settings: &Settings, members: &[&str]) -> BTreeSet<String> {
-    let off = settings.services.0.iter().filter(|(_, service)| service.run == Some(false));
-    let is_only_there = |name: &&String| {
-        settings.assigns(old, name) && members.iter().all(|id| *id == old || !settings.assigns(id, name))
-    };
-    off.map(|(name, _)| name).filter(is_only_there).cloned().collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_service_that_no_other_member_runs_needs_its_data_back() {
-        let text = "services = { alone.run = false, labelled.run = false, two.run = false, off.run = false }\n\
-                    label.eu.services.labelled.run = true\n\
-                    node.'node-10.0.0.2'.services = { alone.run = true, two.run = true, everywhere.run = true }\n\
-                    node.'node-10.0.0.3'.services.two.run = true\n\
-                    node.'node-10.0.0.9'.services.alone.run = true";
-        let (old, mut settings) = ("node-10.0.0.2", Settings::parse(text).unwrap());
-        settings.members.insert("eu".into(), [old.to_owned()].into());
-        let found = placed_only_on(old, &settings, &["node-10.0.0.1", old, "node-10.0.0.3"]);
-        assert_eq!(Vec::from_iter(found), ["alone", "labelled"]);
-    }
 
     #[test]
     fn the_home_decides_whatever_the_placement_and_a_successor_with_its_id_is_not_restored_twice() {

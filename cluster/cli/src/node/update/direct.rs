@@ -22,7 +22,7 @@ pub fn apply(path: &Path, wallet: &WalletArgs, output: &Output) -> Result<(), Fa
     let update = agent.status().map_err(|error| failure(error, &doing))?.os_update;
     let ready = update.as_ref().filter(|update| update.state == UpdateState::Ready);
     let Some(release) = ready.and_then(|update| update.target.as_ref()) else {
-        let state = update.as_ref().map_or_else(|| "its agent is too old".to_owned(), words::line);
+        let state = update.as_ref().map_or_else(|| words::UNREPORTED.to_owned(), words::line);
         return Err(Failure::new(Exit::Failed, format!("{doing}: no release is ready ({state})"))
             .next("publish a fixed release and repeat this; an unhealthy node checks every five minutes"));
     };

@@ -315,13 +315,7 @@ fn stopped(node: &NodeReport, rollout: &RolloutReport) -> Option<End> {
 
 /// The node's outcome, or `None` while the update is in progress.
 fn end(node: &NodeReport, aim: Aim<'_>) -> Option<End> {
-    let update = match &node.os_update {
-        Some(update) => update,
-        None if node.reachable && node.healthy => {
-            return Some(End::Failed("cannot be updated: its agent is too old".into()));
-        }
-        None => return None,
-    };
+    let update = node.os_update.as_ref()?;
     let version = text::printable(&node.version, 32);
     let wanted = text::printable(aim.wanted.unwrap_or("a release"), 32);
     let gave_up = update.rolled_back.as_ref().map(|back| back.release.version.as_str());
@@ -380,7 +374,7 @@ mod tests {
             ("1", r#"{"state":"dreaming"}"#, None),
             ("1", r#"{"state":"paused"}"#, Some(End::Failed("is paused".into()))),
             ("1", back, Some(End::RolledBack("rolled back from 2 to 1".into()))),
-            ("1", "null", Some(End::Failed("cannot be updated: its agent is too old".into()))),
+            ("1", "null", None),
         ] {
             let aim = Aim { wanted: Some("2"), ..Aim::default() };
             assert_eq!(end(&node(version, update), aim), expected, "{version} {update}");

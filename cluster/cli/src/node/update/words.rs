@@ -13,6 +13,9 @@ use crate::text::{self, printable, size, span};
 /// Longest word or sentence of a node that is shown, in characters.
 const WORDS: usize = 300;
 
+/// Said of a node whose update actor did not answer in time for the status.
+pub const UNREPORTED: &str = "it has not reported the state of its update";
+
 /// The newest release that any node knows.
 pub fn newest(report: &FleetReport) -> Option<&Release> {
     let known = report.nodes.iter().filter_map(|node| node.os_update.as_ref()?.newest.as_ref());
@@ -82,7 +85,7 @@ pub fn table(nodes: &[NodeReport]) -> String {
     let row = |node: &NodeReport| {
         let said = match &node.os_update {
             Some(update) => line(update),
-            None if node.reachable => "its agent is too old to update".to_owned(),
+            None if node.reachable => UNREPORTED.to_owned(),
             None => format!("unreachable: {}", printable(&node.detail, WORDS)),
         };
         let runs = if node.version.is_empty() { "-".to_owned() } else { printable(&node.version, 32) };
@@ -123,7 +126,7 @@ pub fn behind(report: &FleetReport) -> String {
         node.role == NodeRole::Agent && !node.version.is_empty() && node.version != newest.version
     });
     let said = late.map(|node| {
-        let why = node.os_update.as_ref().map_or_else(|| "its agent is too old to update".to_owned(), line);
+        let why = node.os_update.as_ref().map_or_else(|| UNREPORTED.to_owned(), line);
         let (id, runs) = (printable(&node.node_id, 64), printable(&node.version, 32));
         format!("{id} runs {runs}, not {}: {why}\n", version(newest))
     });
@@ -134,7 +137,7 @@ pub fn behind(report: &FleetReport) -> String {
 pub fn whole(node_id: &str, status: &Status) -> String {
     let runs = format!("{node_id} runs {}", printable(&status.version, 32));
     let Some(update) = &status.os_update else {
-        return format!("{runs}\n  its agent is too old to update\n");
+        return format!("{runs}\n  {UNREPORTED}\n");
     };
     let mut shown = format!("{runs}\n  {}\n", line(update));
     if let Some(progress) = &update.progress {
