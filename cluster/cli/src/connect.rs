@@ -112,10 +112,11 @@ fn open_first(gateway: &Gateway, request: &ConnectRequest) -> Result<Tunnel, Fai
 fn listen(args: &ConnectArgs, port: u16) -> Result<(TcpListener, u16), Failure> {
     let bound = TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     bound.and_then(|listener| listener.local_addr().map(|at| (listener, at.port()))).map_err(|error| {
-        let remote = args.port.map(|port| format!("--port={port}"));
-        let node = args.node.as_ref().map(|node| format!("--node={node}"));
+        let remote = args.port.map(|port| port.to_string());
+        let node = args.node.as_ref().map(ToString::to_string);
         let mut words = vec!["connect", args.service.as_str(), "--listen", "0"];
-        words.extend(remote.iter().chain(&node).map(String::as_str));
+        words.extend(remote.iter().flat_map(|port| ["--port", port]));
+        words.extend(node.iter().flat_map(|node| ["--node", node]));
         Failure::new(Exit::Usage, format!("cannot listen on 127.0.0.1:{port}: {error}"))
             .next(format!("take any free port with `{}`", suggest::command(&words)))
     })

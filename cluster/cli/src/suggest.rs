@@ -24,12 +24,8 @@ pub fn local_command(words: &[&str]) -> String {
 
 /// One shell word.
 pub fn quote(word: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,@%+=".contains(c);
-    // zsh expands a leading `=`.
-    if !word.is_empty() && !word.starts_with('=') && word.chars().all(plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''"))
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
+    quoted.expect("only a NUL is ever refused").into_owned()
 }
 
 /// A path as an argument of a suggested command, where a leading `-` would make it a flag.
@@ -46,7 +42,7 @@ mod tests {
     fn words_that_a_shell_would_interpret_are_quoted() {
         assert_eq!(
             local_command(&["a=b", "two words", "", "it's", "$HOME", "~", "https://[::1]"]),
-            r"orama a=b 'two words' '' 'it'\''s' '$HOME' '~' 'https://[::1]'"
+            r#"orama 'a=b' 'two words' '' "it's" '$HOME' '~' 'https://[::1]'"#
         );
     }
 }

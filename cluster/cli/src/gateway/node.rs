@@ -24,12 +24,13 @@ impl NodeClient {
     pub fn enrollment_port(ip: Ipv4Addr, port: u16) -> Result<Self, Failure> {
         let base = format!("http://{ip}:{port}");
         let route = Route::to_node(&base)?;
-        Ok(Self { client: Client::new(route.agent(node_config()), base, Some(route)), token: None })
+        let agent = route.agent(node_config(route.proxy()));
+        Ok(Self { client: Client::new(agent, base, Some(route)), token: None })
     }
 
     /// Uses only this connector, and never a proxy.
     pub fn in_mesh(connector: impl Connector, base: String, token: Redacted) -> Self {
-        let agent = Agent::with_parts(node_config(), connector, DefaultResolver::default());
+        let agent = Agent::with_parts(node_config(None), connector, DefaultResolver::default());
         Self { client: Client::new(agent, base, None), token: Some(token) }
     }
 
@@ -71,7 +72,7 @@ impl NodeClient {
     }
 }
 
-/// One request per connection: a node closes idle ones quickly, and an HTTP proxy needs each request rewritten.
-fn node_config() -> Config {
-    config().max_idle_connections(0).build()
+/// One request per connection: a node closes idle ones quickly.
+fn node_config(proxy: Option<ureq::Proxy>) -> Config {
+    config().proxy(proxy).max_idle_connections(0).build()
 }

@@ -1,47 +1,42 @@
-//! Chooses a proxy from the environment by curl's rules (curl(1), ENVIRONMENT). `handshake` speaks to it.
-//! ureq's own support differs: it ignores the scheme of the request, and bypasses a proxy that it cannot use.
+//! Chooses a proxy from the environment by curl's rules (curl(1), ENVIRONMENT), and has ureq connect through it.
+//! ureq's own choice differs: it ignores the scheme of the request, bypasses a proxy whose URL is invalid, and matches
+//! neither ranges nor subdomains in `no_proxy`.
 
-mod handshake;
-
-use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::{fmt, io};
 
 use ipnet::IpNet;
-use orama_protocol::Redacted;
+use percent_encoding::percent_decode_str;
 use ureq::http::Uri;
+use ureq::tls::{RootCerts, TlsConfig};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{
+    ConnectProxyConnector, ConnectionDetails, Connector, RustlsConnector, SocksConnector, Transport,
+};
+use ureq::{Agent, ProxyProtocol};
 
-use super::url;
+use super::{tcp, url};
 use crate::failure::{Exit, Failure};
 use crate::local::variable;
 
 /// curl's default for every kind of proxy but https.
 const DEFAULT_PORT: u16 = 1080;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    Http,
-    Https,
-    Socks4 { remote_dns: bool },
-    Socks5 { remote_dns: bool },
-}
-
 #[derive(Clone, Debug)]
 pub struct Proxy {
-    kind: Kind,
-    /// Its host and port; the scheme is https if the connection to it uses TLS.
-    uri: Uri,
-    /// User name and password.
-    login: Option<(Redacted, Redacted)>,
+    pub server: ureq::Proxy,
     /// Its URL without the password, and the variable that named it.
     shown: String,
 }
 
 /// A failure before the connection reached its destination.
 #[derive(Debug, thiserror::Error)]
-#[error("{proxy} {problem}")]
+#[error("{proxy} did not connect to {target}: {problem}")]
 pub struct ProxyError {
     proxy: String,
-    problem: String,
+    target: String,
+    problem: io::Error,
 }
 
 impl fmt::Display for Proxy {
@@ -68,38 +63,73 @@ impl Proxy {
         };
         let Some((name, value)) = found else { return Ok(None) };
         // The message leaves out the value, which may hold a password.
-        Self::parse(name, &Redacted::new(value)).map(Some).ok_or_else(|| {
+        Self::parse(name, value.trim()).map(Some).ok_or_else(|| {
             Failure::new(Exit::Usage, format!("cannot use the proxy in {name}: not a proxy URL")).next(
                 "write it as [SCHEME://][USER:PASSWORD@]HOST[:PORT], with the scheme http, https, socks4, socks4a, socks5 or socks5h",
             )
         })
     }
 
-    fn parse(variable: &str, value: &Redacted) -> Option<Self> {
-        let value = value.expose().trim();
+    fn parse(variable: &str, value: &str) -> Option<Self> {
         let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
         let scheme = scheme.to_ascii_lowercase();
-        let kind = match &*scheme {
-            "http" => Kind::Http,
-            "https" => Kind::Https,
-            "socks" | "socks4" | "socks4a" => Kind::Socks4 { remote_dns: scheme == "socks4a" },
-            "socks5" | "socks5h" => Kind::Socks5 { remote_dns: scheme == "socks5h" },
-            _ => return None,
+        let protocol = match &*scheme {
+            // ureq would take it for SOCKS5.
+            "socks" => ProxyProtocol::Socks4,
+            scheme => ProxyProtocol::try_from(scheme).ok()?,
         };
         let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
-        let login = match login.map(|login| login.split_once(':').unwrap_or((login, ""))) {
-            Some((user, password)) => Some((percent_decoded(user)?, percent_decoded(password)?)),
-            None => None,
-        };
         let authority = rest.split('/').next()?;
         let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
             Some((host, port)) => (host, port.parse().ok()?),
-            None => (authority, if kind == Kind::Https { 443 } else { DEFAULT_PORT }),
+            None if protocol == ProxyProtocol::Https => (authority, 443),
+            None => (authority, DEFAULT_PORT),
         };
-        let transport = if kind == Kind::Https { "https" } else { "http" };
-        let uri = format!("{transport}://{host}:{port}").parse().ok().filter(|_| !host.is_empty())?;
-        Some(Self { kind, uri, login, shown: format!("proxy {scheme}://{host}:{port} ({variable})") })
+        let mut server = ureq::Proxy::builder(protocol).host(host).port(port);
+        if let Some(login) = login {
+            let (user, password) = login.split_once(':').unwrap_or((login, ""));
+            let decoded = |text| percent_decode_str(text).decode_utf8().ok();
+            server = server.username(&decoded(user)?).password(&decoded(password)?);
+        }
+        let shown = format!("proxy {scheme}://{host}:{port} ({variable})");
+        Some(Self { server: server.build().ok()?, shown })
     }
+
+    /// Returns a connection that behaves like a direct one to `target`. An HTTP proxy is not asked for a tunnel to a
+    /// plain-HTTP target, so the agent that sends those requests needs `server` in its own configuration.
+    pub fn connect(
+        &self,
+        target: &Uri,
+        details: &ConnectionDetails,
+    ) -> Result<Box<dyn Transport>, ureq::Error> {
+        // An https proxy is verified against the system's CAs, never against the gateway's.
+        let tls = TlsConfig::builder().root_certs(RootCerts::PlatformVerifier).build();
+        let config = Agent::config_builder().proxy(Some(self.server.clone())).tls_config(tls).build();
+        let mut details = ConnectionDetails {
+            uri: target,
+            config: &config,
+            resolver: &DefaultResolver::default(),
+            run_connector: Arc::new(open_http_proxy),
+            ..tcp::restarted(details)
+        };
+        if self.server.resolve_target() {
+            // ureq sends only the first address, and SOCKS4 has no IPv6.
+            let found = tcp::resolve(target, &details)?;
+            let address = found.iter().min_by_key(|address| address.is_ipv6());
+            details.addrs.push(*address.ok_or(ureq::Error::HostNotFound)?);
+        }
+        let connector = ().chain(SocksConnector::default()).chain(ConnectProxyConnector::default());
+        let transport = connector.connect(&details, None::<()>).map_err(|error| {
+            let target = format!("{}:{}", target.host().unwrap_or_default(), url::endpoint(target).1);
+            io::Error::other(ProxyError { proxy: self.to_string(), target, problem: error.into_io() })
+        })?;
+        Ok(transport.ok_or(ureq::Error::ConnectionFailed)?.boxed())
+    }
+}
+
+fn open_http_proxy(details: &ConnectionDetails) -> Result<Box<dyn Transport>, ureq::Error> {
+    let transport = RustlsConnector::default().connect(details, Some(tcp::connect(details)?))?;
+    Ok(transport.ok_or(ureq::Error::ConnectionFailed)?.boxed())
 }
 
 /// Whether a `no_proxy` list covers the host: `*`, domains with their subdomains, addresses and CIDR ranges.
@@ -116,19 +146,6 @@ fn is_exempt(host: &str, list: &str) -> bool {
         }
     };
     list.trim() == "*" || list.split([',', ' ', '\t']).filter(|entry| !entry.is_empty()).any(covers)
-}
-
-fn percent_decoded(text: &str) -> Option<Redacted> {
-    let mut parts = text.split('%');
-    let mut bytes = Vec::with_capacity(text.len());
-    bytes.extend(parts.next()?.bytes());
-    for part in parts {
-        match part.get(..2).and_then(|digits| base16ct::mixed::decode_vec(digits).ok()) {
-            Some(byte) => bytes.extend(byte.into_iter().chain(part.bytes().skip(2))),
-            None => bytes.extend("%".bytes().chain(part.bytes())),
-        }
-    }
-    String::from_utf8(bytes).ok().map(Redacted::new)
 }
 
 #[cfg(test)]
@@ -177,11 +194,21 @@ mod tests {
         }
     }
 
+    /// When this fails, more of this module can be left to ureq.
+    #[test]
+    fn ureq_reads_proxy_urls_and_no_proxy_otherwise_than_curl() {
+        assert_ne!(ureq::Proxy::new("x").unwrap().port(), DEFAULT_PORT);
+        for (host, list) in [("192.0.2.7", "192.0.2.0/24"), ("gw.example.com", "example.com")] {
+            let proxy = ureq::Proxy::builder(ProxyProtocol::Http).no_proxy(list).build().unwrap();
+            let uri = format!("https://{host}").parse().unwrap();
+            assert!(is_exempt(host, list) && !proxy.is_no_proxy(&uri), "{host} in {list}");
+        }
+    }
+
     #[test]
     fn credentials_are_decoded_and_never_shown() {
-        let (user, password) =
-            chosen("https://a", "all_proxy=me%40x:p%3Aw@d%@x").unwrap().unwrap().login.unwrap();
-        assert_eq!((user.expose(), password.expose()), ("me@x", "p:w@d%"));
+        let proxy = chosen("https://a", "all_proxy=me%40x:p%3Aw@d%@x").unwrap().unwrap();
+        assert_eq!((proxy.server.username(), proxy.server.password()), (Some("me@x"), Some("p:w@d%")));
         for value in ["ftp://u:s3cret@x", "u:s3cret@x:port", "u:s3cret@"] {
             let failure = chosen("https://a", &format!("all_proxy={value}")).unwrap_err().to_string();
             assert!(failure.contains("all_proxy") && !failure.contains("s3cret"), "{failure}");

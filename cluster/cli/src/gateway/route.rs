@@ -109,6 +109,11 @@ impl Route {
         &self.endpoints[self.current.load(Ordering::Relaxed)]
     }
 
+    /// The proxy of the endpoint that answered last.
+    pub fn proxy(&self) -> Option<ureq::Proxy> {
+        self.current().proxy.as_ref().map(|proxy| proxy.server.clone())
+    }
+
     /// The URL of the endpoint that answered last.
     pub fn url(&self) -> &str {
         &self.current().url

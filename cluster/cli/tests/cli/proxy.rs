@@ -172,11 +172,11 @@ fn a_failing_proxy_is_named_and_never_bypassed() {
         (
             format!("127.0.0.1:{dead}"),
             3,
-            format!("proxy http://127.0.0.1:{dead} (https_proxy) is unreachable"),
+            format!("proxy http://127.0.0.1:{dead} (https_proxy) did not connect to"),
         ),
         (format!("socks5://me:wrong@127.0.0.1:{dead}"), 3, format!("proxy socks5://127.0.0.1:{dead}")),
-        (format!("me:wrong@{proxy}"), 3, "it answered 407".to_owned()),
-        (format!("socks5://me:wrong@{proxy}"), 3, "rejected the user name or password".to_owned()),
+        (format!("me:wrong@{proxy}"), 3, "responded 407".to_owned()),
+        (format!("socks5://me:wrong@{proxy}"), 3, "authentication failed".to_owned()),
         (format!("ftp://me:wrong@{proxy}"), 2, "cannot use the proxy in https_proxy".to_owned()),
     ] {
         let ran = report(&cluster, &url, &[("https_proxy", value)]);
