@@ -17,7 +17,7 @@ const GATEWAY_LAYERS: Layers = &["server", "wiring", "api", "controllers", "regi
 /// `cluster/cli/src/main.rs` says what each layer is for.
 const CLI_LAYERS: Layers = &[
     "alarms audit backup bundle certificate cluster config connect dev env finalize image login mesh monitor node operator \
-     owner policy reference release secret service status task",
+     owner policy reference release secret service status task unpack wallet_command",
     "archive backup_client cluster_name container recover replicas rotate task_runs",
     "ownership statement wallet",
     "connection consent environment fleet removed selection",

@@ -1,18 +1,16 @@
-//! Encrypted archives (backups and bundles) on the operator's disk, and `orama unpack`.
+//! Encrypted archives (backups and bundles) on the operator's disk.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
 
-use clap::Args;
 use orama_wallet::archive::{self, Files};
 use orama_wallet::sealing::Recipient;
 
 use crate::failure::{Exit, Failure};
 use crate::local::write_private;
 use crate::output::Output;
-use crate::suggest;
-use crate::wallet::{Wallet, WalletArgs};
+use crate::wallet::Wallet;
 
 /// All logs of 250 nodes, in hex.
 const LIMIT_BYTES: u64 = 1 << 30;
@@ -35,36 +33,6 @@ pub fn kind_of(path: &Path) -> Option<FileKind> {
         return Some(FileKind::Archive);
     }
     head.get(257..)?.starts_with(b"ustar").then_some(FileKind::Tar)
-}
-
-#[derive(Args)]
-pub struct UnpackArgs {
-    /// A file written by `orama bundle` or `orama cluster backup`.
-    file: PathBuf,
-    /// The folder to create.
-    #[arg(long, value_name = "DIR")]
-    into: PathBuf,
-    #[command(flatten)]
-    wallet: WalletArgs,
-}
-
-pub fn unpack(UnpackArgs { file, into, wallet }: &UnpackArgs, output: &Output) -> Result<(), Failure> {
-    if kind_of(file) == Some(FileKind::Tar) {
-        let file = suggest::operand(file);
-        let [restore, export] =
-            ["restore", "export-recovery"].map(|verb| suggest::command(&["backup", verb, "--file", &file]));
-        let what = format!("cannot unpack {file}: it is a tar file, not a registry backup or a bundle");
-        return Err(Failure::new(Exit::Usage, what).next(format!(
-            "if it is a backup of services, restore it with `{restore}`, or take its recovery files with `{export}`"
-        )));
-    }
-    let files = open(&read(file)?, &Wallet::find(wallet)?)?;
-    write_all(&files, into)?;
-    output.answer(
-        &serde_json::json!({ "files": files.keys().collect::<Vec<_>>() }),
-        &format!("unpacked {} files into {}", files.len(), into.display()),
-    );
-    Ok(())
 }
 
 /// The requested path, or a name with the time in it. Refuses a path that exists.

@@ -16,6 +16,10 @@ pub fn variable(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }
 
+pub fn path_variable(name: &str) -> Option<PathBuf> {
+    variable(name).map(PathBuf::from)
+}
+
 /// `orama` in the user's configuration folder.
 pub fn config_folder() -> Result<PathBuf, Failure> {
     let config = variable("XDG_CONFIG_HOME").map(PathBuf::from);

@@ -32,6 +32,8 @@ mod secret;
 mod service;
 mod status;
 mod task;
+mod unpack;
+mod wallet_command;
 
 // Operations that several commands share.
 mod archive;
@@ -146,11 +148,11 @@ enum Command {
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Decrypts a bundle or a backup with your wallet.
-    Unpack(archive::UnpackArgs),
+    Unpack(unpack::UnpackArgs),
     /// Shows your wallet's address and public key; `wallet new` creates a wallet.
     ///
     /// The address is for `image customize --owner`, and the public key for gateway.toml and `bundle --to`.
-    Wallet(wallet::WalletCommand),
+    Wallet(wallet_command::WalletCommand),
     /// Runs a development cluster on this machine, without QEMU.
     #[command(disable_help_flag = true)]
     Dev {
@@ -306,8 +308,8 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Deploy(args) => service::deploy(args, connection, output)?,
         Command::Backup(command) => backup::run(command, connection, output)?,
         Command::Cluster(command) => cluster::run(command, connection, output)?,
-        Command::Unpack(args) => archive::unpack(&args, output)?,
-        Command::Wallet(args) => wallet::run(&args, output)?,
+        Command::Unpack(args) => unpack::run(&args, output)?,
+        Command::Wallet(args) => wallet_command::run(&args, output)?,
         Command::Dev { arguments } => dev::run(arguments)?,
         Command::Image(args) => image::run(*args, output)?,
         Command::Operator(command) => operator::run(command, &connection.with_key()?, output)?,

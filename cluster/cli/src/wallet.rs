@@ -3,11 +3,10 @@
 
 mod choice;
 mod cosign;
-mod create;
 mod desktop;
 mod external;
 mod keyring;
-mod password;
+pub mod password;
 mod rw;
 mod sealing;
 mod socket;
@@ -15,7 +14,6 @@ mod socket;
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Subcommand};
 use orama_wallet::owner::Owner;
 use orama_wallet::{
     Address, Keystore, PublicKey, SecretKey, Signature, keystore, open, opened_key, sealed_from_text,
@@ -23,7 +21,7 @@ use orama_wallet::{
 use zeroize::Zeroizing;
 
 use self::choice::Chosen;
-pub use self::choice::WalletArgs;
+pub use self::choice::{WalletArgs, default_keystore};
 use self::cosign::Cosigners;
 use self::desktop::Desktop;
 use self::keyring::Keyring;
@@ -31,26 +29,11 @@ pub use self::sealing::SealingKey;
 use crate::bounded;
 use crate::environment::{Environment, WalletChoice};
 use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use crate::local::path_variable;
 
 /// Signed to learn a wallet's public key.
 const ADDRESS_TEXT: &str =
     "OramaOS address 1\nThis tells the orama command your address, and allows nothing.";
-
-#[derive(Args)]
-#[command(args_conflicts_with_subcommands = true)]
-pub struct WalletCommand {
-    #[command(flatten)]
-    wallet: WalletArgs,
-    #[command(subcommand)]
-    action: Option<Action>,
-}
-
-#[derive(Subcommand)]
-enum Action {
-    /// Creates a wallet in a password-protected keystore file, and prints its address. Never overwrites a file.
-    New(create::NewArgs),
-}
 
 pub struct Wallet {
     signer: Signer,
@@ -83,7 +66,7 @@ impl Wallet {
     /// A keystore is opened immediately, so that a wrong password stops a command before it changes anything.
     /// Each flag overrides its own variable.
     pub fn find(args: &WalletArgs) -> Result<Self, Failure> {
-        let passphrase_file = args.passphrase_file.clone().or_else(|| variable("ORAMA_PASSPHRASE_FILE"));
+        let passphrase_file = args.passphrase_file.clone().or_else(|| path_variable("ORAMA_PASSPHRASE_FILE"));
         let chosen = args.choose()?;
         if matches!(chosen.wallet, WalletChoice::External(_))
             && passphrase_file.as_deref() == Some(Path::new("-"))
@@ -231,21 +214,6 @@ fn decrypt(key: &SecretKey, sealed: &str) -> Result<Zeroizing<[u8; 32]>, Failure
     let sealed = sealed_from_text(sealed).map_err(|error| failed(&error))?;
     let opened = open(key, &sealed).map_err(|error| failed(&error))?;
     opened_key(&opened).map_err(|error| failed(&error))
-}
-
-pub fn run(command: &WalletCommand, output: &Output) -> Result<(), Failure> {
-    if let Some(Action::New(args)) = &command.action {
-        return create::run(args, &command.wallet, output);
-    }
-    command.wallet.announce(output);
-    let key = Wallet::find(&command.wallet)?.public_key()?;
-    let json = serde_json::json!({ "address": key.address().to_string(), "public_key": key.to_string() });
-    output.answer(&json, &format!("address     {}\npublic key  {key}", key.address()));
-    Ok(())
-}
-
-fn variable(name: &str) -> Option<PathBuf> {
-    std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
 }
 
 fn open_keystore(path: &Path, password_file: Option<&Path>) -> Result<SecretKey, Failure> {

@@ -8,11 +8,12 @@ use orama_wallet::owner::Owner;
 use orama_wallet::{Address, Keystore, keystore};
 
 use super::cosign::CosignerArgs;
-use super::{desktop, rw, variable};
+use super::{desktop, rw};
 use crate::connection::wallet_environment;
 use crate::environment::{Environment, WalletChoice};
 use crate::failure::{Exit, Failure};
 use crate::local::config_folder;
+use crate::local::path_variable;
 use crate::output::Output;
 
 #[derive(Args, Clone)]
@@ -52,7 +53,7 @@ impl WalletArgs {
             .or(self.desktop_wallet.then_some(WalletChoice::Desktop))
             .or_else(|| self.rw.clone().map(WalletChoice::Program))
             .or_else(|| {
-                self.keystore.clone().or_else(|| variable("ORAMA_KEYSTORE")).map(WalletChoice::Keystore)
+                self.keystore.clone().or_else(|| path_variable("ORAMA_KEYSTORE")).map(WalletChoice::Keystore)
             })
     }
 
@@ -64,8 +65,12 @@ impl WalletArgs {
         };
         let named = self.named().map(|wallet| (wallet, None));
         let (wallet, saved_file) = named.or_else(saved).or_else(|| detect().map(|wallet| (wallet, None)))?;
-        let password_file = self.password_file.clone().or_else(|| variable("ORAMA_PASSWORD_FILE"));
+        let password_file = self.password_file.clone().or_else(|| path_variable("ORAMA_PASSWORD_FILE"));
         Some(Chosen { wallet, password_file: password_file.or(saved_file) })
+    }
+
+    pub fn chooses_keystore(&self, path: &Path) -> bool {
+        self.find().is_some_and(|chosen| chosen.wallet == WalletChoice::Keystore(path.to_owned()))
     }
 
     pub(super) fn choose(&self) -> Result<Chosen, Failure> {
@@ -125,7 +130,7 @@ impl Chosen {
 }
 
 /// Where `orama wallet new` writes.
-pub(super) fn default_keystore() -> Result<PathBuf, Failure> {
+pub fn default_keystore() -> Result<PathBuf, Failure> {
     Ok(config_folder()?.join("wallet.json"))
 }
 

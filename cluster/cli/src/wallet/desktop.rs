@@ -10,8 +10,9 @@ use std::time::Duration;
 use orama_wallet::{Address, Signature};
 use serde_json::{Value, json};
 
-use super::{socket, variable};
+use super::socket;
 use crate::failure::{Exit, Failure};
+use crate::local::path_variable;
 use crate::output::Output;
 use crate::text::printable;
 
@@ -29,17 +30,17 @@ pub struct Desktop {
 
 /// Whether `RW_AGENT_SOCK` is set, or the default socket exists.
 pub fn is_configured() -> bool {
-    variable(SOCKET_VARIABLE).is_some() || default_socket().is_some_and(|path| path.exists())
+    path_variable(SOCKET_VARIABLE).is_some() || default_socket().is_some_and(|path| path.exists())
 }
 
 fn default_socket() -> Option<PathBuf> {
-    Some(variable("HOME")?.join(".rootwallet/agent.sock"))
+    Some(path_variable("HOME")?.join(".rootwallet/agent.sock"))
 }
 
 impl Desktop {
     /// Asks the wallet nothing yet, as each request may prompt its user.
     pub fn find() -> Result<Self, Failure> {
-        let socket = variable(SOCKET_VARIABLE).or_else(default_socket).ok_or_else(|| {
+        let socket = path_variable(SOCKET_VARIABLE).or_else(default_socket).ok_or_else(|| {
             Failure::new(Exit::Usage, "cannot find the desktop wallet: HOME is not set").next(START)
         })?;
         check(&socket).map_err(|why| {

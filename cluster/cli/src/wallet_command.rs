@@ -1,25 +1,39 @@
-//! `orama wallet new`: a fresh key in a keystore file, which other wallets can import.
+//! `orama wallet`: shows the wallet's address, or creates a key in a keystore file that other wallets can import.
 
 use std::io;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 use zeroize::Zeroizing;
 
-use super::choice::{WalletArgs, default_keystore};
-use super::{password, variable};
-use crate::environment::WalletChoice;
 use crate::failure::{Exit, Failure};
+use crate::local::path_variable;
 use crate::output::Output;
 use crate::suggest;
+use crate::wallet::{Wallet, WalletArgs, default_keystore, password};
 
 /// A shorter password gets a warning: whoever has the file can guess it offline.
 const ADVISED_CHARS: usize = 12;
 
 #[derive(Args)]
-pub struct NewArgs {
+#[command(args_conflicts_with_subcommands = true)]
+pub struct WalletCommand {
+    #[command(flatten)]
+    wallet: WalletArgs,
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Creates a wallet in a password-protected keystore file, and prints its address. Never overwrites a file.
+    New(NewArgs),
+}
+
+#[derive(Args)]
+struct NewArgs {
     /// The keystore to create [default: ~/.config/orama/wallet.json].
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
@@ -28,8 +42,19 @@ pub struct NewArgs {
     password_file: Option<PathBuf>,
 }
 
+pub fn run(command: &WalletCommand, output: &Output) -> Result<(), Failure> {
+    if let Some(Action::New(args)) = &command.action {
+        return create(args, &command.wallet, output);
+    }
+    command.wallet.announce(output);
+    let key = Wallet::find(&command.wallet)?.public_key()?;
+    let json = serde_json::json!({ "address": key.address().to_string(), "public_key": key.to_string() });
+    output.answer(&json, &format!("address     {}\npublic key  {key}", key.address()));
+    Ok(())
+}
+
 /// `current` has no flags, and so finds the wallet that the next command would use.
-pub fn run(args: &NewArgs, current: &WalletArgs, output: &Output) -> Result<(), Failure> {
+fn create(args: &NewArgs, current: &WalletArgs, output: &Output) -> Result<(), Failure> {
     let path = args.file.clone().map_or_else(default_keystore, Ok)?;
     let operand = suggest::operand(&path);
     let failed = |error: io::Error| {
@@ -70,7 +95,7 @@ pub fn run(args: &NewArgs, current: &WalletArgs, output: &Output) -> Result<(), 
         "Copy the keystore to an offline drive now, and keep its password in another place. Whoever has both controls \
          your clusters; if you lose either, nobody can restore it.",
     );
-    if current.find().is_none_or(|chosen| chosen.wallet != WalletChoice::Keystore(path.clone())) {
+    if !current.chooses_keystore(&path) {
         let flag = format!("--keystore {}", suggest::quote(&operand));
         output.progress(&format!("To use this wallet, add `{flag}`; genesis and login then remember it."));
     }
@@ -79,9 +104,9 @@ pub fn run(args: &NewArgs, current: &WalletArgs, output: &Output) -> Result<(), 
 
 fn new_password(args: &NewArgs, output: &Output) -> Result<Zeroizing<String>, Failure> {
     let refused = |why: &str| Failure::new(Exit::Usage, format!("cannot create a wallet: {why}"));
-    let file = args.password_file.clone().or_else(|| variable("ORAMA_PASSWORD_FILE"));
+    let file = args.password_file.clone().or_else(|| path_variable("ORAMA_PASSWORD_FILE"));
     // That of a development cluster is public, and is deleted with it.
-    if file != args.password_file && variable("ORAMA_KEYSTORE").is_some() {
+    if file != args.password_file && path_variable("ORAMA_KEYSTORE").is_some() {
         return Err(refused("ORAMA_PASSWORD_FILE has the password of another wallet")
             .next("run `unset ORAMA_KEYSTORE ORAMA_PASSWORD_FILE`, or give --password-file FILE"));
     }
