@@ -323,8 +323,8 @@ impl Proposal {
         let draft = draft(&state, &after)?;
         let before = document(&state)?;
         homes::check(&gateway, &state, [&before, &after])?;
-        let (changes, new) = (before.changes(&after), after.lenient().0);
-        warnings::doubtful_values(&new, output);
+        let changes = before.changes(&after);
+        warnings::doubtful_values(&after.lenient().0, output);
         warnings::unknown_names(&after, &state, output);
         let review = Review::new(&gateway, &state, [&before, &after], changes.is_empty(), output)?;
         Ok(Self { gateway, state, changes, review, draft })

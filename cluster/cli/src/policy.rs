@@ -59,7 +59,7 @@ pub struct SetsFrom {
 
 impl SetsFrom {
     /// The sets for one profile file.
-    pub fn for_file(&self, file: &Path) -> Result<Sets, Failure> {
+    fn for_file(&self, file: &Path) -> Result<Sets, Failure> {
         if let Some(folder) = &self.folder {
             if !folder.is_dir() {
                 return Err(Failure::new(
@@ -75,7 +75,7 @@ impl SetsFrom {
 
     /// If only one of two files has a `sets` directory, both use it, and it is returned too. Otherwise one of them would be
     /// read with the built-in sets.
-    pub fn for_both(&self, one: &Path, other: &Path) -> (SetsFrom, Option<PathBuf>) {
+    fn for_both(&self, one: &Path, other: &Path) -> (SetsFrom, Option<PathBuf>) {
         let found = match (beside(one), beside(other)) {
             (Some(folder), None) | (None, Some(folder)) if self.folder.is_none() => Some(folder),
             _ => None,

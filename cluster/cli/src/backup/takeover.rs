@@ -50,20 +50,14 @@ impl Inheritance {
         gateway: &Gateway,
         output: &Output,
     ) -> Result<Self, Failure> {
-        let (state, wallet) = (statement::state(gateway)?, chosen.wallet.address()?);
+        let state = statement::state(gateway)?;
+        let wallet = chosen.wallet.address()?;
         let mut policies = homes::policies(gateway, &state, output);
-        let (mut homes, mut former_homes) = (BTreeMap::new(), BTreeMap::new());
         let mut copies = only_copies(parts, &chosen.backup.summary().gaps);
         copies.retain(|(name, _)| policies.iter().any(|it| it.name == *name && it.state() == State::OneCopy));
-        let leaving =
-            if copies.is_empty() { BTreeSet::new() } else { homes::leaving(&config::nodes(gateway)?) };
-        for (name, former) in copies {
-            let running = holders(&state, name).into_iter().filter(|(_, profile)| profile.run);
-            let running = running.filter_map(|(id, _)| address_of(id));
-            let home = running.min_by_key(|it| (leaving.contains(&node_id(*it)), *it != former, *it));
-            homes.extend(home.map(|home| (name.to_owned(), home)));
-            former_homes.insert(name.to_owned(), node_id(former));
-        }
+        let homes = new_homes(&copies, &state, gateway)?;
+        let former_homes =
+            BTreeMap::from_iter(copies.iter().map(|(name, home)| ((*name).to_owned(), node_id(*home))));
         let pinned = homes.keys().filter(|name| homes::is_pinned(name, &policies)).cloned().collect();
         let current = (&config::document(&state)?, &state);
         let revise = |former: Former| former.revisions(&former_homes, current, (gateway, wallet), output);
@@ -121,6 +115,25 @@ impl Inheritance {
         }
         Ok(document)
     }
+}
+
+/// Chooses a home for each service among the nodes that run it: one that stays, and if possible at its former address.
+fn new_homes(
+    copies: &[(&str, Ipv4Addr)],
+    state: &ClusterStatements,
+    gateway: &Gateway,
+) -> Result<BTreeMap<String, Ipv4Addr>, Failure> {
+    if copies.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let leaving = homes::leaving(&config::nodes(gateway)?);
+    let choose = |&(name, former): &(&str, Ipv4Addr)| {
+        let running = holders(state, name).into_iter().filter(|(_, profile)| profile.run);
+        let running = running.filter_map(|(id, _)| address_of(id));
+        let home = running.min_by_key(|it| (leaving.contains(&node_id(*it)), *it != former, *it))?;
+        Some((name.to_owned(), home))
+    };
+    Ok(copies.iter().filter_map(choose).collect())
 }
 
 /// Returns the services that have one part of files, with its node. A gap may stand for another node's part.

@@ -198,24 +198,17 @@ impl Review {
         output: &Output,
     ) -> Result<Self, Failure> {
         let mut review = Self::default();
-        let ([old, new], [had, has]) =
-            (&documents.map(|it| it.lenient().0), documents.map(Document::credentials));
+        let [old, new] = &documents.map(|it| it.lenient().0);
+        let [had, has] = documents.map(Document::credentials);
         let [was_declared, declared] = documents.map(|it| it.declarations().unwrap_or_default());
         let named = names(old).chain(names(new)).chain(had.keys()).chain(has.keys());
         for name in named.chain(was_declared.keys()).chain(declared.keys()).collect::<BTreeSet<_>>() {
             if was_declared.get(name) != declared.get(name) {
-                match declared.contains_key(name) {
-                    true => {
-                        review.followed.extend(state.nodes.keys().map(|id| (id.clone(), name.clone())));
-                        review.added.insert(name.clone());
-                    }
-                    // A service that the release has taken over keeps its settings, and stays.
-                    false if is_taken_over(gateway, state, name) => {}
-                    false => _ = review.removed.insert(name.clone()),
-                }
+                review.add_declaration(name, declared.contains_key(name), gateway, state);
                 continue;
             }
-            let (holders, has_new_credentials) = (holders(state, name), had.get(name) != has.get(name));
+            let holders = holders(state, name);
+            let has_new_credentials = had.get(name) != has.get(name);
             if has_new_credentials && holders.is_empty() {
                 output.warning(&format!("no node has the service {name} yet"));
             }
@@ -228,17 +221,47 @@ impl Review {
             let open = holders.iter().filter(|(_, it)| unchanged && it.change != ProfileChange::Done);
             review.followed.extend(open.map(|(id, _)| ((*id).clone(), name.clone())));
             for group in groups {
-                // Credentials are set one by one, so a change that only adds some need not complete them.
-                let was_incomplete = || group.check_credentials(documents[0], &state.cluster).is_err();
-                match group.check_credentials(documents[1], &state.cluster) {
-                    Err(lack) if group.before == group.after && group.runs[0] && was_incomplete() => {
-                        output.warning(lack.what());
-                    }
-                    checked => checked.and_then(|()| review.add(&group, &state.cluster, output))?,
-                }
+                review.add_if_startable(&group, documents, &state.cluster, output)?;
             }
         }
         Ok(review)
+    }
+
+    /// Records a declaration that is new, has changed or is gone.
+    fn add_declaration(
+        &mut self,
+        name: &str,
+        is_declared: bool,
+        gateway: &Gateway,
+        state: &ClusterStatements,
+    ) {
+        if is_declared {
+            self.followed.extend(state.nodes.keys().map(|id| (id.clone(), name.to_owned())));
+            self.added.insert(name.to_owned());
+        } else if !is_taken_over(gateway, state, name) {
+            // A service that the release has taken over keeps its settings, and stays.
+            self.removed.insert(name.to_owned());
+        }
+    }
+
+    /// Fails if the nodes would lack a credential. Those are set one by one, so a change that only adds some need not
+    /// complete them.
+    fn add_if_startable(
+        &mut self,
+        group: &Group,
+        [before, after]: [&Document; 2],
+        cluster: &str,
+        output: &Output,
+    ) -> Result<(), Failure> {
+        let Err(lack) = group.check_credentials(after, cluster) else {
+            return self.add(group, cluster, output);
+        };
+        let changes_only_credentials = group.before == group.after && group.runs[0];
+        if changes_only_credentials && group.check_credentials(before, cluster).is_err() {
+            output.warning(lack.what());
+            return Ok(());
+        }
+        Err(lack)
     }
 
     fn add(&mut self, group: &Group, cluster: &str, output: &Output) -> Result<(), Failure> {

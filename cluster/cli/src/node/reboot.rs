@@ -81,7 +81,8 @@ struct Watch<'a> {
 impl Watch<'_> {
     /// Sets `has_rebooted` only once the node's uptime proves it: an accepted command may still have no effect.
     fn reboot(&self, id: &str, has_rebooted: &mut bool) -> Result<(), Failure> {
-        let (node, mut ordered) = (Node::named(id), Instant::now());
+        let node = Node::named(id);
+        let mut ordered = Instant::now();
         let order = CommandRequest { force: self.force, ..Action::Reboot.into() };
         self.until(several::pause, |_| {
             ordered = Instant::now();
@@ -103,11 +104,11 @@ impl Watch<'_> {
                 let is_new_boot =
                     now.uptime_seconds.is_some_and(|seconds| seconds <= ordered.elapsed().as_secs());
                 *has_rebooted |= is_new_boot;
-                Ok(match is_new_boot {
-                    true if is_well(now) => None,
-                    true => Some(format!("{id} is {}, and not healthy yet", text::printable(&now.phase, 32))),
-                    false => Some(format!("waiting for {id} to reboot")),
-                })
+                if !is_new_boot {
+                    return Ok(Some(format!("waiting for {id} to reboot")));
+                }
+                let phase = text::printable(&now.phase, 32);
+                Ok((!is_well(now)).then(|| format!("{id} is {phase}, and not healthy yet")))
             },
         )
     }

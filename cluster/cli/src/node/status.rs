@@ -72,12 +72,13 @@ pub fn render_network(status: &Status) -> String {
         [&rule.direction, &rule.protocol, &port, &rule.of].map(|cell| printable(cell, 64)).to_vec()
     };
     let rows: Vec<_> = status.firewall.iter().map(row).collect();
-    let mut shown = match rows.is_empty() {
-        true => format!("{name} has no firewall\n"),
-        false => format!(
+    let mut shown = if rows.is_empty() {
+        format!("{name} has no firewall\n")
+    } else {
+        format!(
             "outside the mesh, {name} allows ICMP and:\n{}",
             table(&["DIRECTION", "PROTOCOL", "PORT", "FOR"], &rows)
-        ),
+        )
     };
     if let Some(wireguard) = &status.wireguard {
         render_wireguard(&mut shown, wireguard);

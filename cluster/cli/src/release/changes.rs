@@ -65,7 +65,7 @@ impl Change {
     }
 
     /// The service that stops running: its profile or its program is gone.
-    pub fn dropped_service(&self) -> Option<&str> {
+    fn dropped_service(&self) -> Option<&str> {
         let runs = |state: &Option<String>| state.as_deref().is_some_and(|state| state != NO_PROGRAM);
         self.key.strip_prefix("service.").filter(|_| runs(&self.old) && !runs(&self.new))
     }

@@ -12,8 +12,7 @@ use super::{desktop, rw};
 use crate::connection::wallet_environment;
 use crate::environment::{Environment, WalletChoice};
 use crate::failure::{Exit, Failure};
-use crate::local::config_folder;
-use crate::local::path_variable;
+use crate::local::{config_folder, path_variable};
 use crate::output::Output;
 
 #[derive(Args, Clone)]
