@@ -14,15 +14,17 @@ type Layers = &'static [&'static str];
 
 const GATEWAY_LAYERS: Layers = &["server", "wiring", "api", "controllers", "registry", "clients"];
 
-/// `cluster/cli/src/main.rs` says what each layer is for.
+/// The three in the middle are the folder `shared`; `cluster/cli/src/shared.rs` says what each is for.
 const CLI_LAYERS: Layers = &[
-    "alarms audit backup bundle certificate cluster config connect dev env finalize image login mesh monitor node operator \
-     owner policy reference release secret service status task unpack wallet_command",
-    "archive backup_client cluster_name container recover replicas rotate task_runs",
+    "commands",
+    "archive backup_client cluster_name container credentials recover replicas rotate task_runs",
     "ownership statement wallet",
     "connection consent environment fleet removed selection",
-    "agent gateway node_file tunnel",
+    "clients",
 ];
+
+/// The modules beside the CLI's `main.rs`, apart from its three folders: the terminal, the operator's files, and tests.
+const CLI_LEAVES: &str = "bounded failure local output prerequisites suggest text wait";
 
 /// Actors and their clients lie above the data that they share.
 const ACTOR_LAYERS: Layers = &[
@@ -40,7 +42,7 @@ const ACTOR_LAYERS: Layers = &[
 fn modules(folder: &str) -> BTreeMap<Path, String> {
     let module = |(path, text): (String, String)| {
         let name = path.strip_prefix(folder)?.strip_suffix(".rs")?;
-        // Each module of the actors' `shared` has its own place in the layers, so the folder is left out.
+        // Each module of a `shared` has its own place in the layers, so the folder is left out.
         let name = name.strip_prefix("shared/").unwrap_or(name);
         let is_module = !name.split('/').any(|part| part.ends_with("tests"))
             && !["lib", "main", "shared"].contains(&name);
@@ -168,6 +170,19 @@ fn the_gateways_imports_point_down_and_form_no_cycle() {
 #[test]
 fn the_clis_imports_point_down_and_form_no_cycle() {
     check_layers("cluster/cli/src/", CLI_LAYERS);
+}
+
+#[test]
+fn each_module_of_the_cli_is_in_the_folder_of_its_layer() {
+    let sources = sources();
+    let found = |folder: &str| {
+        let names = sources.iter().filter_map(|(path, _)| path.strip_prefix(folder)?.strip_suffix(".rs"));
+        BTreeSet::from_iter(names.filter(|name| !name.contains('/') && !name.ends_with("tests")))
+    };
+    let top = ["main", "commands", "shared", "clients"].into_iter().chain(CLI_LEAVES.split(' '));
+    assert_eq!(found("cluster/cli/src/"), top.collect());
+    let shared = CLI_LAYERS[1..CLI_LAYERS.len() - 1].iter().flat_map(|layer| layer.split(' '));
+    assert_eq!(found("cluster/cli/src/shared/"), shared.collect());
 }
 
 #[test]

@@ -1,77 +1,22 @@
 //! The `orama` CLI. This file is the composition root: it parses the command line, runs one command and turns its
-//! failure into an exit code. The modules are listed in layers, and imports point down that list.
+//! failure into an exit code. Imports point from `commands` to `shared` to `clients`, and from all three to the
+//! modules beside this file.
 
 #![forbid(unsafe_code)]
 
-// Commands: flags, dispatch and what is printed.
-mod alarms;
-mod audit;
-mod backup;
-mod bundle;
-mod certificate;
-mod cluster;
-mod config;
-mod connect;
-mod dev;
-mod env;
-mod finalize;
-mod image;
-mod login;
-mod mesh;
-mod monitor;
-mod node;
-mod operator;
-mod owner;
-mod policy;
+mod clients;
+mod commands;
+mod shared;
+
+// Tests that this machine has what other tests need.
 #[cfg(all(test, target_os = "linux"))]
 mod prerequisites;
-#[cfg(all(test, target_os = "linux", target_arch = "x86_64", feature = "dev"))]
-mod reference;
-mod release;
-mod secret;
-mod service;
-mod status;
-mod task;
-mod unpack;
-mod wallet_command;
-
-// Operations that several commands share.
-mod archive;
-mod backup_client;
-mod cluster_name;
-mod container;
-mod credentials;
-mod recover;
-mod replicas;
-mod rotate;
-mod task_runs;
-
-// Signing: the wallet, the cluster's owner and the owner's statements.
-mod ownership;
-mod statement;
-mod wallet;
-
-// Targets: which cluster and which nodes a command acts on.
-mod connection;
-mod consent;
-mod environment;
-mod fleet;
-mod removed;
-mod selection;
-
-// Clients of gateways and agents.
-mod agent;
-mod gateway;
-mod node_file;
-mod tunnel;
 
 // The terminal and the operator's files.
 mod bounded;
 mod failure;
-mod help;
 mod local;
 mod output;
-mod platform;
 mod suggest;
 mod text;
 mod wait;
@@ -81,8 +26,13 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+use crate::commands::{
+    alarms, audit, backup, bundle, certificate, cluster, config, connect, dev, env, help, image, login, mesh,
+    monitor, node, operator, owner, policy, release, secret, service, status, task, unpack, wallet,
+};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::shared::connection;
 
 /// Manages OramaOS clusters.
 #[derive(Parser)]
@@ -152,7 +102,7 @@ enum Command {
     /// Shows your wallet's address and public key; `wallet new` creates a wallet.
     ///
     /// The address is for `image customize --owner`, and the public key for gateway.toml and `bundle --to`.
-    Wallet(wallet_command::WalletCommand),
+    Wallet(wallet::WalletCommand),
     /// Runs a development cluster on this machine, without QEMU.
     #[command(disable_help_flag = true)]
     Dev {
@@ -309,7 +259,7 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Backup(command) => backup::run(command, connection, output)?,
         Command::Cluster(command) => cluster::run(command, connection, output)?,
         Command::Unpack(args) => unpack::run(&args, output)?,
-        Command::Wallet(args) => wallet_command::run(&args, output)?,
+        Command::Wallet(args) => wallet::run(&args, output)?,
         Command::Dev { arguments } => dev::run(arguments)?,
         Command::Image(args) => image::run(*args, output)?,
         Command::Operator(command) => operator::run(command, &connection.with_key()?, output)?,

@@ -146,5 +146,5 @@ fn only_the_wait_helper_sleeps() {
         }
     }
     sleeping.sort();
-    assert_eq!(sleeping, ["tunnel.rs", "wait.rs"], "use `Wait`");
+    assert_eq!(sleeping, ["clients/tunnel.rs", "wait.rs"], "use `Wait`");
 }

@@ -10,7 +10,7 @@ use orama_wallet::{Keystore, SecretKey, SignIn};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::support::{API_KEY, FakeGateway, Orama, Ran, Request, error, fake_rw, ok};
+use crate::support::{API_KEY, FakeGateway, Orama, Ran, Request, fake_rw, ok};
 use crate::tls::{Authority, REPORT, SELF_HOSTED};
 
 const WALLET: &str = "--keystore owner.json --password-file password";
