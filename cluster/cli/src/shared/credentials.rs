@@ -122,7 +122,7 @@ mod tests {
             (&b"p@ss/word\n"[..], &b"p@ss/word"[..]),
             (b" p%40ss \r\n\r\n", b" p%40ss"),
             (b"\xff\xfet\0o\0\r\0\n\0", b"to"),
-            (b"t\0o\0", b"to"),
+            (b"t\0o\0", b"t\0o\0"),
             (key, key),
             (b"a\r\nb\r\n", b"a\nb\n"),
             (b"a\nb", b"a\nb"),

@@ -4,10 +4,10 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::{Arc, Mutex};
 
-use orama_protocol::agent::NEEDS_OWNER;
+use orama_protocol::errors::ErrorCode;
 use orama_wallet::statement::{Deed, Order};
 
-use crate::support::{Answer, FakeGateway, Orama, Ran, Request, error, ok, serve};
+use crate::support::{Answer, FakeGateway, Orama, Ran, Request, coded, error, ok, serve};
 
 const TOKEN: &str = "abababababababababababababababababababababababababababababababab";
 const LIST: &str = r#"{"revision":7,"peers":[{"node_id":"node-10.0.0.9","wg_ip":"10.0.0.9","public_key":"K=",
@@ -146,7 +146,8 @@ fn a_recorded_wallet_that_does_not_open_is_not_needed_to_update_an_adopted_node(
 #[test]
 fn a_node_that_asks_for_the_owners_signature_gets_it() {
     let gateway = FakeGateway::answering(ok(&format!(r#"{{"status":"adopted","list":{LIST}}}"#)));
-    let (address, requests) = node(6, "running", error(403, NEEDS_OWNER));
+    let (address, requests) =
+        node(6, "running", coded(ErrorCode::OwnerSignatureNeeded, "the owner must sign"));
     let without = adopt(&gateway, address, OWNER);
     assert!(without.code == 2 && without.err.contains("no wallet"), "{without:?}");
 

@@ -192,7 +192,7 @@ fn logs_of_one_service_come_bare_and_of_several_with_headings() {
     assert_eq!(
         lines,
         [
-            "GET /v1/node/logs/search?node_id=n&service=rqlite&lines=5",
+            "GET /v1/node/logs/search?node_id=n&lines=5&service=rqlite",
             "GET /v1/node/logs/search?node_id=n&lines=100"
         ]
     );
@@ -460,7 +460,7 @@ fn a_leave_that_is_refused_beside_a_dead_node_suggests_removing_that_one() {
         let dead = GOOD.replace("10.0.0.4", "10.0.0.5").replace("\"reachable\":true", "\"reachable\":false");
         match request.line.as_str() {
             "GET /v1/fleet/report" => report(&format!("{GOOD},{dead}")),
-            _ => error(409, &format!("{}: rqlite would lose quorum", orama_protocol::gateway::OVER_BUDGET)),
+            _ => coded(ErrorCode::OverBudget, "rqlite would lose quorum"),
         }
     });
     let ran = Orama::new().at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4"]);
@@ -472,7 +472,11 @@ fn a_guarded_reboot_says_what_to_do_and_force_is_passed_on() {
     let reason =
         "without this node the key of node-10.0.0.5 would be left with 2 of the 3 guardians it needs";
     let gateway = FakeGateway::start(move |request, _| {
-        if request.body.contains("force") { ok(r#"{"status":"rebooting"}"#) } else { error(409, reason) }
+        if request.body.contains("force") {
+            ok(r#"{"status":"rebooting"}"#)
+        } else {
+            coded(ErrorCode::KeysAtRisk, reason)
+        }
     });
     let orama = Orama::new();
     for (command, cannot, forced) in [
@@ -503,7 +507,7 @@ fn a_guarded_reboot_says_what_to_do_and_force_is_passed_on() {
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4"]);
     assert!(ran.err.contains("only copy") && !ran.err.contains("never unlock"), "{ran:?}");
 
-    let gateway = FakeGateway::answering(error(409, orama_protocol::gateway::OVER_BUDGET));
+    let gateway = FakeGateway::answering(coded(ErrorCode::OverBudget, "over the disruption budget"));
     let ran = orama.at(&gateway, &["node", "leave", "--yes", "node-10.0.0.4"]);
     assert!(ran.err.contains("if the message says that a key would have too few guardians"), "{ran:?}");
 }

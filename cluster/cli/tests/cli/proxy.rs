@@ -77,8 +77,9 @@ fn port(client: &mut TcpStream) -> u16 {
 
 fn http(first: u8, client: &mut TcpStream) -> Option<Handshake> {
     let head = format!("{}{}\r\n\r\n", char::from(first), until(client, "\r\n\r\n"));
-    let login =
-        head.lines().find_map(|line| line.strip_prefix("Proxy-Authorization: Basic")).unwrap_or_default();
+    let mut headers = head.lines().filter_map(|line| line.split_once(": Basic"));
+    let login = headers.find(|(name, _)| name.eq_ignore_ascii_case("proxy-authorization"));
+    let login = login.map_or("", |(_, login)| login);
     // me:wrong
     if login == " bWU6d3Jvbmc=" {
         client.write_all(b"HTTP/1.1 407 Who\r\ncontent-length: 0\r\n\r\n").unwrap();

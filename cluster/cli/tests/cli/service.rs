@@ -75,7 +75,8 @@ fn state(held: Option<&OwnerStatement>, release: &ReleaseProfile, silent: &Value
             "mode": format!("{:?}", resolved.policy.seccomp.mode).to_lowercase(), "revision": resolved.revision,
             "base": release.sha256(), "detail": (change == "reverted").then_some("it exited"),
         });
-        json!({ "held": heads, "settings": { "network": "dhcp" }, "profiles": { "cache": cache } })
+        let progress = json!({ "sequence": held.map_or(0, |it| it.sequence), "network": "done" });
+        json!({ "held": heads, "settings": { "network": "dhcp", "progress": progress }, "profiles": { "cache": cache } })
     };
     let state = json!({
         "cluster": "id", "owner": wallet(0x11).to_string(), "statements": Vec::from_iter(held),

@@ -298,9 +298,7 @@ fn posts(gateway: &FakeGateway) -> Vec<String> {
 
 #[test]
 fn a_rollback_is_signed_once_and_waits_for_the_budget() {
-    let gateway = rolling_back("running", || {
-        error(409, &format!("{}: no quorum", orama_protocol::gateway::OVER_BUDGET))
-    });
+    let gateway = rolling_back("running", || coded(ErrorCode::OverBudget, "no quorum"));
     let orama = Orama::new();
     for wrong in [
         &[][..],
