@@ -334,11 +334,6 @@ impl Config {
         }
     }
 
-    /// Whether the control plane is [`ControlPlane::SelfHosted`].
-    pub fn takes_turns(&self) -> bool {
-        self.control_plane() == ControlPlane::SelfHosted
-    }
-
     /// The folder of the store: keys and the self-signed certificate live there too.
     pub fn data_folder(&self) -> &Path {
         // An absolute path to a file always has a parent; "/" alone would fail when it is opened.
@@ -387,7 +382,7 @@ window = "sat,sun 01:00-05:00"
     fn a_whole_file_is_understood() {
         let config = Config::parse("x", WHOLE).unwrap();
         assert_eq!(config.data_folder(), Path::new("/data"));
-        assert!(!config.takes_turns());
+        assert_ne!(config.control_plane(), ControlPlane::SelfHosted);
         assert_eq!(config.mesh.unwrap().endpoint.unwrap().port(), 51821);
         assert_eq!(config.agent.timeout, Duration::from_secs(15));
         assert_eq!(
@@ -403,7 +398,7 @@ window = "sat,sun 01:00-05:00"
         let text = profile["file"][0]["text"].as_str().unwrap();
         let text = text.replace("${data}", "/data/gateway").replace("${wg_ip}", "10.0.0.2");
         let config = Config::parse("gateway.toml", &text).unwrap();
-        assert!(config.takes_turns());
+        assert_eq!(config.control_plane(), ControlPlane::SelfHosted);
         assert_eq!(config.overlay.address, Ipv4Addr::new(10, 0, 0, 2));
         let alone = text.replace("rqlite = ", "# rqlite = ");
         let error = Config::parse("gateway.toml", &alone).unwrap_err().to_string();

@@ -11,8 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orama_protocol::Redacted;
 use orama_protocol::guardian::{
-    ChallengeRequest, Deleted, FINALIZED_HEADER, Noted, Presence, PutSecret, SESSION_HEADER,
-    SHARE_LIMIT_BYTES, Secret, SecretList, SessionRequest, Stored,
+    ChallengeRequest, Deleted, Noted, Presence, PutSecret, SESSION_HEADER, SHARE_LIMIT_BYTES, Secret,
+    SecretList, SessionRequest, Stored,
 };
 use orama_protocol::peers::HEARD_PATH;
 use orama_protocol::routes::{self, Port};
@@ -142,9 +142,7 @@ async fn put(
     }
     let stored = Stored { status: "stored".into(), name: name.as_str().to_owned(), version };
     let (watch, short) = (state.watch.clone(), presented.short().to_owned());
-    let is_finalized = request.headers().contains_key(FINALIZED_HEADER);
-    in_turn(&state, move || Ok(watch.put((&presented, source), is_finalized, &name, version, share)?))
-        .await?;
+    in_turn(&state, move || Ok(watch.put((&presented, source), &name, version, share)?)).await?;
     tracing::info!(identity = short, name = stored.name, version, "stored");
     Ok(HttpResponse::Ok().json(stored))
 }

@@ -21,7 +21,7 @@ const BODY_LIMIT_BYTES: usize = 4096;
 
 #[derive(serde::Deserialize)]
 struct Target {
-    /// The mesh address of the node that a decision is about. Older gateways send none.
+    /// The mesh address of the node that a decision is about. Without it, the digest counts as it is.
     wg_ip: Option<IpAddr>,
 }
 

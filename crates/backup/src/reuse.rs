@@ -1,5 +1,5 @@
 //! Parts that a backup takes over from an earlier one. The manifest lists such a part like any other, and a gap names the
-//! backup whose folder holds its objects. Release 0.5 therefore sees an incomplete backup that says where to look.
+//! backup whose folder holds its objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{ErrorKind, Result};

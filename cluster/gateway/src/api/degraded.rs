@@ -304,7 +304,7 @@ pub async fn permit_operator(request: &HttpRequest, operator: &Operator) -> Resu
     Err(ApiError::coded(ErrorCode::Unavailable, message))
 }
 
-/// A node's status is not healthy, and has an alarm that says why, so that older clients show it too.
+/// Without the registry, a node's status is not healthy, and has an alarm that says why.
 pub fn mark_status(request: &HttpRequest, mut reply: Reply) -> Reply {
     let Some(why) = reason(request).filter(|_| reply.status.is_success()) else { return reply };
     let Ok(Value::Object(mut status)) = serde_json::from_slice(&reply.body) else { return reply };

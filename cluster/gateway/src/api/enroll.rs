@@ -113,7 +113,7 @@ async fn carry_out(
     let repeats = request.headers().contains_key(KEY_HEADER);
     let deadline = began + if repeats { ATTEMPT_LIMIT + OUTAGE_LIMIT } else { ATTEMPT_LIMIT };
     // A task of its own: when the operator hangs up, what was begun is still brought to an end.
-    let attempt = enrollment.enroll_until(asked, body.escrow, body.wireguard_port.map(u16::from), deadline);
+    let attempt = enrollment.enroll(asked, body.escrow, body.wireguard_port.map(u16::from), deadline);
     let task = orama_runtime::spawn("enrollment", attempt);
     let enrolled = task.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| match error {
         // After a 404 the client waits for the node to reconnect.
@@ -134,8 +134,8 @@ async fn carry_out(
     }))
 }
 
-/// How far the enrollment with this invite is, and its recovery key. A command asks here before,
-/// too: a gateway that does not know this path would enroll without one.
+/// How far the enrollment with this invite is, and its recovery key. The CLI also asks before it
+/// enrolls, to learn whether the node needs a recovery file.
 pub async fn recovery(
     _: request::NoQuery,
     registry: web::Data<Registry>,
@@ -280,7 +280,7 @@ pub async fn socket(
     let credential = access::bearer(&request).as_ref().map(token::digest).unwrap_or_default();
     orama_runtime::spawn(
         "enrollment-socket",
-        enrollment_socket::serve_machine(enrollment.into_inner(), (peer, credential), session, messages),
+        enrollment_socket::serve(enrollment.into_inner(), (peer, credential), session, messages),
     );
     Ok(response)
 }

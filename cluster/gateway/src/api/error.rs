@@ -36,12 +36,6 @@ impl ApiError {
         Self { status, message: message.into(), code }
     }
 
-    /// Gives the error the general code of its status.
-    #[deprecated(note = "the gateway's own handlers name a code, with `ApiError::coded`")]
-    pub fn new(status: StatusCode, message: impl Into<String>) -> Self {
-        Self { status, message: message.into(), code: ErrorCode::of_status(status.as_u16()) }
-    }
-
     /// Forwards an agent's refusal with its status and code.
     pub(super) fn of_agent(status: StatusCode, refusal: ErrorResponse) -> Self {
         let code = match refusal.code(status.as_u16()) {

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::{StreamExt as _, stream};
-use orama_protocol::Redacted;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::fleet::{may_fail, verdict};
 use orama_protocol::gateway::FleetReport;
@@ -18,7 +17,7 @@ use super::request::{NoQuery, data};
 use super::{ApiError, access};
 use crate::clients::agents::Agents;
 use crate::controllers::fleet::Fleet;
-use crate::registry::{Blocking as _, Operator, Registry};
+use crate::registry::{Blocking as _, Registry};
 
 const LOOK_EVERY: Duration = Duration::from_secs(3);
 /// An eighth of the connections: watchers never keep out who gives an order.
@@ -47,15 +46,14 @@ impl Watchers {
     }
 }
 
-pub fn event(name: &str, data: &Value) -> String {
+fn event(name: &str, data: &Value) -> String {
     format!("event: {name}\ndata: {data}\n\n")
 }
 
 /// What `tell` makes of each look, for as long as the request's credential holds.
-pub fn follow(
+fn follow(
     request: HttpRequest,
-    credential: fn(&HttpRequest) -> Option<Redacted>,
-    tell: impl AsyncFnMut(&Operator, &FleetReport) -> Option<String> + 'static,
+    tell: impl AsyncFnMut(&FleetReport) -> Option<String> + 'static,
 ) -> Result<HttpResponse, ApiError> {
     let place = request
         .app_data::<web::Data<Watchers>>()
@@ -67,12 +65,12 @@ pub fn follow(
         (request, tell, place, Duration::ZERO),
         move |(request, mut tell, place, pause)| async move {
             tokio::time::sleep(pause).await;
-            let operator = access::identify(&request, credential(&request)).await.ok()?;
+            access::identify(&request, access::bearer(&request)).await.ok()?;
             let (watchers, agents) =
                 (request.app_data::<web::Data<Watchers>>()?, request.app_data::<web::Data<Agents>>()?);
             let report = watchers.report(data::<Fleet>(&request).ok()?, agents).await.ok()?;
             // A comment when nothing happened: both ends see that the other is there.
-            let text = tell(&operator, &report).await? + ":\n\n";
+            let text = tell(&report).await? + ":\n\n";
             Some((text, (request, tell, place, LOOK_EVERY)))
         },
     );
@@ -89,7 +87,7 @@ pub async fn of_fleet(
     let head = registry.store(|registry| registry.audit_head()).await?.number;
     let last = request.headers().get("Last-Event-ID").and_then(|id| id.to_str().ok()?.parse().ok());
     let (mut after, mut said, mut known) = (last.unwrap_or(head).min(head), String::new(), Troubles::new());
-    follow(request, access::bearer, async move |_, report| {
+    follow(request, async move |report| {
         let (mut text, there) = (String::new(), troubles::of(report));
         if said != verdict(report) {
             said = verdict(report);

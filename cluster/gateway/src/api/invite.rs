@@ -11,12 +11,10 @@ use orama_wallet::invite::SignedInvite;
 use super::enroll::refuse;
 use super::once::Once;
 use super::{ApiError, request};
-use crate::clients::agents::Agents;
 use crate::clock::{now, rfc3339};
 use crate::controllers::certificates::Identity;
 use crate::controllers::enrollment::Enrollment;
 use crate::controllers::enrollment::attempt::AttemptError;
-use crate::controllers::statements::Statements;
 use crate::registry::invite::{LIFETIME_SECONDS, Unusable};
 use crate::registry::{Blocking as _, Registry};
 use crate::token;
@@ -61,26 +59,16 @@ pub async fn terms(
     _: request::NoQuery,
     registry: web::Data<Registry>,
     enrollment: web::Data<Enrollment>,
-    statements: web::Data<Statements>,
-    agents: web::Data<Agents>,
     identity: web::Data<Identity>,
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     request::json::<serde_json::Map<_, _>>(&request::body(payload).await?)?;
     super::backup::refuse_while_behind(&registry).await?;
-    let (nodes, certificate) = (statements.state(&agents).await?, identity.pem.clone());
-    let all_are_silent = nodes.nodes.is_empty();
-    let terms = enrollment.blocking(move |enrollment| enrollment.invite_terms(&nodes, certificate)).await;
+    let certificate = identity.pem.clone();
+    let terms = enrollment.blocking(move |enrollment| enrollment.invite_terms(certificate)).await;
     // After a 409 the CLI falls back to a plain token, which can still get a used address. After a 503 it fails.
     Ok(HttpResponse::Ok().json(terms.map_err(|error| match error {
         AttemptError::Exhausted(_) => ApiError::coded(ErrorCode::Conflict, error.to_string()),
-        AttemptError::NotFinalized(why) if all_are_silent => {
-            ApiError::coded(ErrorCode::Unavailable, format!("no node reports its release: {why}"))
-        }
-        AttemptError::NotFinalized(why) => ApiError::coded(
-            ErrorCode::NotFinalized,
-            format!("signed invites need a finalized release on every node: {why}"),
-        ),
         error => refuse(&error),
     })?))
 }

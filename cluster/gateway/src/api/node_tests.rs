@@ -17,13 +17,12 @@ fn a_node_cannot_serve_a_page_through_the_gateway() {
 }
 
 #[test]
-fn an_agent_s_code_is_forwarded_and_a_released_agent_s_is_inferred() {
+fn an_agent_s_code_is_forwarded() {
     let forwarded = |status: StatusCode, body: &'static str| {
         pass(Ok(Reply { status, content_type: None, body: body.into() })).unwrap_err().code
     };
     for (body, code) in [
         (r#"{"error":"reworded","code":"unknown_service"}"#, ErrorCode::UnknownService),
-        (r#"{"error":"there is no service x on this node"}"#, ErrorCode::UnknownService),
         (r#"{"error":"cannot write"}"#, ErrorCode::AgentFailed),
         (r#"{"error":"repeat it","code":"registry_unavailable"}"#, ErrorCode::Unavailable),
     ] {

@@ -4,11 +4,8 @@ use actix_web::{HttpResponse, web};
 use orama_protocol::owner::{SignedTexts, SuccessionTerms, Successions};
 
 use super::{ApiError, request};
-use crate::clients::agents::Agents;
 use crate::controllers::certificates::Identity;
-use crate::controllers::enrollment;
 use crate::controllers::operators::Operators;
-use crate::controllers::statements::Statements;
 use crate::controllers::statements::succession::signed_texts;
 use crate::registry::{Blocking as _, Registry};
 
@@ -22,24 +19,8 @@ pub async fn signed(
     _: request::NoQuery,
     registry: web::Data<Registry>,
     identity: web::Data<Identity>,
-    statements: web::Data<Statements>,
-    agents: web::Data<Agents>,
 ) -> Result<HttpResponse, ApiError> {
     let certificate = identity.sha256;
     let texts = registry.store(move |registry| signed_texts(registry, certificate)).await?;
-    let mut terms = SuccessionTerms::from(SignedTexts { texts });
-    terms.obstacle = obstacle(&statements, &agents, &registry).await?;
-    Ok(HttpResponse::Ok().json(terms))
-}
-
-/// Why no succession is accepted now: an older release would obey the founder again.
-pub(super) async fn obstacle(
-    statements: &web::Data<Statements>,
-    agents: &Agents,
-    registry: &web::Data<Registry>,
-) -> Result<Option<String>, ApiError> {
-    let state = statements.state(agents).await?;
-    let was_finalized = registry.store(Registry::was_ever_finalized).await?;
-    Ok(enrollment::obstacle(&state, was_finalized)
-        .map(|why| format!("that needs a finalized release: {why}")))
+    Ok(HttpResponse::Ok().json(SuccessionTerms::from(SignedTexts { texts })))
 }

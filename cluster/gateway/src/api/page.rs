@@ -23,7 +23,7 @@ use orama_wallet::SignIn;
 use orama_wallet::statement::UtcSeconds;
 use serde_json::json;
 
-use super::events::{self, Watchers};
+use super::events::Watchers;
 use super::request::data;
 use super::{ApiError, access, alarms, audit, lookup};
 use crate::clients::agents::Agents;
@@ -53,7 +53,6 @@ pub fn routes(config: &mut web::ServiceConfig) {
         .route("/page/node/{node}", web::get().to(show_node))
         .route("/page/style.css", file("text/css", include_str!("page/style.css")))
         .route("/page/script.js", file("text/javascript", include_str!("page/script.js")))
-        .route("/page/events", web::get().to(stream))
         .route("/page/statement/{wallet}", web::get().to(statement))
         .route("/page/sign-in", web::post().to(sign_in))
         .route("/page/sign-out", web::post().to(sign_out))
@@ -144,15 +143,6 @@ async fn show_node(
         report.cluster.as_ref(),
         node_view::show(&operator, report, row, &details, &query),
     ))
-}
-
-/// For tabs that still run the script of an earlier release, which expects these four elements.
-async fn stream(request: HttpRequest) -> Result<HttpResponse, ApiError> {
-    session::operator(&request).await?;
-    events::follow(request, session::credential, async |operator, report| {
-        let parts = html! { (view::summary(operator, report)) (view::table(report, "")) };
-        Some(events::event("fleet", &parts.into_string().into()))
-    })
 }
 
 /// The text that a wallet signs to sign in, and the credential without the signature that completes it.

@@ -18,7 +18,6 @@ use crate::clients::agents::Agents;
 use crate::clients::status;
 use crate::config::{Config, ControlPlane};
 use crate::controllers::budget::{Budget, Disruption, GUARDIAN, LOOK_LIMIT, is_raft};
-use crate::controllers::enrollment::obstacle;
 use crate::controllers::membership::{Membership, own_data};
 use crate::controllers::statements::Statements;
 use crate::registry::{Blocking as _, Node, Registry, Role};
@@ -29,25 +28,16 @@ pub async fn list(
     _: request::NoQuery,
     config: web::Data<Config>,
     registry: web::Data<Registry>,
-    statements: web::Data<Statements>,
-    agents: web::Data<Agents>,
 ) -> Result<HttpResponse, ApiError> {
-    Ok(HttpResponse::Ok().json(roles(&config, &registry, &statements, &agents).await?))
+    Ok(HttpResponse::Ok().json(roles(&config, &registry).await?))
 }
 
-async fn roles(
-    config: &Config,
-    registry: &web::Data<Registry>,
-    statements: &web::Data<Statements>,
-    agents: &Agents,
-) -> Result<RoleList, ApiError> {
-    let read =
-        |registry: &Registry| Ok((registry.nodes()?, registry.workers()?, registry.was_ever_finalized()?));
-    let (mut nodes, workers, was_ever_finalized) = registry.store(read).await?;
+async fn roles(config: &Config, registry: &web::Data<Registry>) -> Result<RoleList, ApiError> {
+    let (mut nodes, workers) =
+        registry.store(|registry| Ok((registry.nodes()?, registry.workers()?))).await?;
     nodes.retain(|node| node.role == Role::Agent && node.confirmed_at.is_some());
     let fixed = match config.control_plane() {
-        ControlPlane::SelfHosted => obstacle(&statements.state(agents).await?, was_ever_finalized)
-            .map(|why| format!("roles need a finalized release: {why}")),
+        ControlPlane::SelfHosted => None,
         ControlPlane::External { .. } | ControlPlane::Detached => {
             Some("only the nodes of a self-hosted cluster have roles".to_owned())
         }
@@ -75,7 +65,7 @@ pub async fn change(
     let signed: Roles = orama_config::statement::body(&statement)
         .map_err(|error| ApiError::bad_request(orama_failure::chain(&error)))?;
     let node = lookup::find_agent(&registry, Some(node_id), None).await?;
-    let before = roles(&config, &registry, &statements, &agents).await?;
+    let before = roles(&config, &registry).await?;
     let (_, stored) = registry.store(Registry::decided::<Roles>).await?.unwrap_or_default();
     let is_demotion = check(&before, &stored, &signed, &node.node_id).map_err(conflict)?;
     let mut leases = Vec::new();
@@ -245,7 +235,7 @@ mod tests {
             (verdict([Worker; 2], None, &[promote]), "also changes the role of b"),
             (verdict([Worker, ControlPlane], None, &[promote, ("b", "key", Worker)]), "also changes"),
             (verdict([ControlPlane; 2], None, &[("a", "its predecessor", Worker)]), "gives no role"),
-            (verdict([ControlPlane; 2], Some("not finalized"), &[demote]), "not finalized"),
+            (verdict([ControlPlane; 2], Some("no roles here"), &[demote]), "no roles here"),
         ] {
             assert!(found.contains(expected), "{found}, not {expected}");
         }

@@ -26,11 +26,6 @@ pub async fn submit(
             "a rotation needs more than its statement; use `orama cluster rotate`",
         ));
     }
-    if statement.kind == orama_wallet::owner::KIND
-        && let Some(why) = super::owner::obstacle(&statements, &agents, &registry).await?
-    {
-        return Err(SubmitError::Succession(why).into());
-    }
     super::deployer::add_secret(&registry, &mut statement).await?;
     Ok(HttpResponse::Ok().json(statements.submit(&agents, statement).await?))
 }
@@ -55,14 +50,9 @@ pub async fn list_with_secrets(
     Ok(HttpResponse::Ok().json(statements.state(&agents).await?))
 }
 
-pub async fn signing(
-    _: request::NoQuery,
-    statements: web::Data<Statements>,
-    agents: web::Data<Agents>,
-) -> Result<HttpResponse, ApiError> {
-    // A restore, which replaces a damaged registry, needs only the proof that this gateway has the route.
-    let unknown = |error| Signing::new(Some(format!("cannot read the registry: {error}")));
-    Ok(HttpResponse::Ok().json(statements.signing(&agents).await.unwrap_or_else(unknown)))
+/// Every node verifies a signature over a summary. The CLI of the previous release asks before it has one signed.
+pub async fn signing(_: request::NoQuery) -> Result<HttpResponse, ApiError> {
+    Ok(HttpResponse::Ok().json(Signing { obstacle: None }))
 }
 
 pub async fn history(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::NodeUpdateRequest;
@@ -11,7 +10,7 @@ use orama_protocol::update::{Release, RollbackRequest, UpdateOrder, UpdateReques
 use super::lookup::find;
 use super::node::{NodeQuery, pass};
 use super::{ApiError, request};
-use crate::clients::agents::{Agents, Ask, AskError, Reply};
+use crate::clients::agents::{Agents, Ask};
 use crate::clients::status;
 use crate::controllers::backup::Backups;
 use crate::controllers::fleet::Fleet;
@@ -53,13 +52,6 @@ pub async fn order(
             agents.ask(&node, ask(&request)?, None).await
         }
     };
-    if is_unknown(&reply) {
-        let what = format!(
-            "the agent of {} is older than OS updates: write a newer image to its disk",
-            node.node_id
-        );
-        return Err(ApiError::coded(ErrorCode::NotImplemented, what));
-    }
     pass(reply)
 }
 
@@ -73,19 +65,7 @@ pub async fn rollback(
     let asked: NodeQuery = request::query(&request)?;
     let RollbackRequest { force } = request::json(&request::body(payload).await?)?;
     let node = find(&registry, asked.node_id, asked.wg_ip).await?;
-    let reply = rollouts.roll_back(&agents, &node, force).await?;
-    if is_unknown(&reply) {
-        let what = "the node's agent is older than this command; publish a fixed release";
-        return Err(ApiError::coded(ErrorCode::NotImplemented, what));
-    }
-    pass(reply)
-}
-
-/// The agent does not have the route.
-fn is_unknown(reply: &Result<Reply, AskError>) -> bool {
-    reply
-        .as_ref()
-        .is_ok_and(|reply| matches!(reply.status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED))
+    pass(rollouts.roll_back(&agents, &node, force).await?)
 }
 
 /// The release that the node would boot. 409 when nobody gets it now, unless it is forced; 502 when the node does not say.

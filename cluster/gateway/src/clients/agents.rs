@@ -92,7 +92,7 @@ impl Agents {
             Some(delta) => Some(put(&format!("/v1/agent/peers?{DELTA_QUERY}"), delta.into()).await?),
             None => None,
         };
-        // Also from an agent that was rolled back to a release without deltas.
+        // A node that has rebooted lacks the list that the delta is based on.
         let reply = match reply.filter(|reply| reply.status != StatusCode::BAD_REQUEST) {
             Some(reply) => reply,
             None => put("/v1/agent/peers", text.into()).await?,

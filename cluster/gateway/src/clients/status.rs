@@ -75,7 +75,7 @@ async fn read(agents: &Agents, node: &Node, query: &str, limit: Duration) -> Res
     Ok(found)
 }
 
-/// Has the node ask its guardians now. None from an older agent, a locked node, or one that is too slow.
+/// Has the node ask its guardians now. None from a locked node, or one that is too slow.
 pub(crate) async fn shares(agents: &Agents, node: &Node, limit: Duration) -> Option<ShareCheck> {
     let reply = agents.ask(node, Ask::Post(AGENT_SHARE_CHECK_PATH, "{}".into()), Some(limit)).await.ok()?;
     let mut found: ShareCheck = serde_json::from_slice(&reply.body).ok()?;
@@ -88,12 +88,10 @@ pub fn own_guardian(status: &Status) -> Option<bool> {
     status.services.get(GUARDIAN_SERVICE).map(|service| service.healthy)
 }
 
-/// The node's alarms, each name once. Older agents have only texts.
+/// The node's alarms, each name once.
 pub fn alarms(status: &Status) -> Vec<NamedAlarm> {
-    let mut alarms: Vec<_> = match &status.named_alarms[..] {
-        [] => status.alarms.iter().take(ITEMS).map(|text| NamedAlarm::unnamed(text)).collect(),
-        named => named.iter().take(ITEMS).map(|alarm| NamedAlarm::new(&alarm.name, &alarm.text)).collect(),
-    };
+    let reported = status.named_alarms.iter().take(ITEMS);
+    let mut alarms = Vec::from_iter(reported.map(|alarm| NamedAlarm::new(&alarm.name, &alarm.text)));
     alarms.sort_by(|left, right| left.name.cmp(&right.name));
     alarms.dedup_by(|left, right| left.name == right.name);
     alarms

@@ -125,7 +125,7 @@ impl AuditLog {
         }
     }
 
-    /// Brings a node to the end of the log. None: it does not answer, is locked, or is older than the audit log.
+    /// Brings a node to the end of the log. None: it does not answer, or is locked.
     pub async fn advance(
         self: &Arc<Self>,
         agents: &Agents,

@@ -13,8 +13,6 @@ mod resume;
 pub mod socket;
 pub mod waiting;
 
-pub(crate) use invite::obstacle;
-
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -306,16 +306,11 @@ impl Membership {
         if let Err(error) = self.note_fork(node, &status).await {
             tracing::warn!(node_id, %error, "cannot record whether a node has a fork");
         }
-        let seen = match outcome {
-            Outcome::UnknownRoute => Seen::Old,
-            Outcome::Settled | Outcome::Told | Outcome::Locked | Outcome::Failed(_) => {
-                Seen::Shown { revision: status.peers_revision, custody: status.custody.clone() }
-            }
-        };
+        let seen = Seen::Shown { revision: status.peers_revision, custody: status.custody.clone() };
         let before = self.visits.record(&node_id, seen);
         let custody = status.custody.clone().filter(|custody| match &before {
             Some(Seen::Shown { custody: Some(last), .. }) => last != custody,
-            Some(Seen::Shown { .. } | Seen::Old | Seen::Silent(_)) | None => true,
+            Some(Seen::Shown { .. } | Seen::Silent(_)) | None => true,
         });
         let guardian = status::own_guardian(&status) == Some(true) && !node.guardian;
         let confirmed = node.confirmed_at.is_none() && is_past_enrollment(&status);
@@ -387,15 +382,9 @@ fn note(book: &mut Book, node: &Node, outcome: &Outcome) {
     let node_id = &node.node_id;
     match outcome {
         Outcome::Settled | Outcome::Told if news => tracing::info!(node_id, "the node accepts peer lists"),
-        Outcome::UnknownRoute if news => {
-            tracing::warn!(
-                node_id,
-                "the agent does not support peer lists; it keeps the peers it enrolled with"
-            )
-        }
         Outcome::Locked if news => tracing::info!(node_id, "the node waits for its key"),
         Outcome::Failed(why) if news => tracing::warn!(node_id, why, "cannot send the peer list"),
-        Outcome::Settled | Outcome::Told | Outcome::Locked | Outcome::UnknownRoute | Outcome::Failed(_) => {}
+        Outcome::Settled | Outcome::Told | Outcome::Locked | Outcome::Failed(_) => {}
     }
 }
 

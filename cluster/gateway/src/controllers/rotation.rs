@@ -151,7 +151,7 @@ impl Rotations {
         } else if registry.handover()?.is_some() {
             UNDER_WAY
         } else if !registry.was_ever_finalized()? {
-            "the release is not finalized, and a rollback could lose the new secret; run `orama release finalize`"
+            "the release is not finalized, so a node may refuse the new secret; run `orama release finalize`"
         } else if registry.restored()?.is_some() {
             "the restored registry is not in control yet; see `orama status`"
         } else if registry.is_enrolling(now())? {

@@ -144,7 +144,7 @@ impl Standby {
                 .is_err();
     }
 
-    /// Marks a report that was made from the copy. No node is healthy in it, so that older clients fail too.
+    /// Marks a report that was made from the copy. No node is healthy in it, so that every check of it fails.
     pub fn mark(&self, report: &mut FleetReport) {
         let why = self.reason();
         report.nodes.iter_mut().for_each(|node| node.healthy = false);

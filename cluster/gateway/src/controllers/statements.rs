@@ -15,7 +15,6 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, Refusal, Taken};
-use orama_protocol::signing::{AGENT_SIGNING_PATH, Signing};
 use orama_protocol::statement::{
     AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, Body as _, ClusterStatements, Delivery, OwnerStatement,
     Receipt,
@@ -23,7 +22,7 @@ use orama_protocol::statement::{
 use orama_wallet::{Address, PublicKey};
 use tokio::sync::Notify;
 
-use self::call::{CallFailed, post, report};
+use self::call::{post, report};
 use self::homes::{PendingLeave, PendingLeaves};
 use crate::authority::Authority as Admitter;
 use crate::clients::agents::Agents;
@@ -122,22 +121,6 @@ impl Statements {
     /// With secrets.
     pub async fn state(self: &Arc<Self>, agents: &Agents) -> Result<ClusterStatements, SqlError> {
         Ok(self.survey(agents).await?.1)
-    }
-
-    /// An unreachable node is no obstacle once the cluster has finalized a release that verifies summaries.
-    pub(crate) async fn signing(&self, agents: &Agents) -> Result<Signing, SqlError> {
-        let mut nodes = self.registry.store(Registry::staying).await?;
-        nodes.retain(|node| node.confirmed_at.is_some());
-        let answers = join_all(nodes.iter().map(|node| report(agents, node, AGENT_SIGNING_PATH))).await;
-        let finalization = self.registry.store(Registry::finalization).await?;
-        let version = finalization.filter(|it| it.finalized).and_then(|it| it.version);
-        let mut releases = answers.iter().flatten().filter_map(|node| node.release.as_ref());
-        let is_final = releases.any(|release| Some(&release.version) == version.as_ref());
-        Ok(Signing::new(nodes.iter().zip(&answers).find_map(|(Node { node_id, .. }, answer)| match answer {
-            Ok(node) if node.release.as_ref().is_some_and(|release| !release.can_roll_back) => None,
-            Ok(_) => Some(format!("{node_id} may still roll back; run `orama release finalize`")),
-            Err(why) => (!is_final || *why == CallFailed::TooOld).then(|| format!("{node_id}: {why}")),
-        })))
     }
 
     pub async fn run(self: Arc<Self>, agents: Agents) {
@@ -269,7 +252,7 @@ impl Statements {
         }
         if taken == Taken::New {
             if is_submitted {
-                check_body(statement, held.get(Document::KIND))?;
+                check_body(statement)?;
                 if statement.kind == Document::KIND {
                     homes::check(&self.registry, &self.pending_leaves, held.get(Document::KIND), statement)?;
                 }
@@ -281,15 +264,12 @@ impl Statements {
     }
 }
 
-/// A newer CLI may know settings that this release would ignore, and an older one would drop the declared services.
-fn check_body(statement: &OwnerStatement, current: Option<&OwnerStatement>) -> Result<(), SubmitError> {
+/// A newer CLI may know settings that this release would ignore.
+fn check_body(statement: &OwnerStatement) -> Result<(), SubmitError> {
     if statement.kind != Document::KIND {
         return Ok(());
     }
     let document = Document::of(statement).map_err(|error| SubmitError::Settings(error.to_string()))?;
-    if current.and_then(|it| Document::of(it).ok()).is_some_and(|it| document.forgets_declarations(&it)) {
-        return Err(SubmitError::Settings("they lack the services that were added; update the CLI".into()));
-    }
     document.strict().map(drop).map_err(|error| SubmitError::Settings(error.to_string()))
 }
 

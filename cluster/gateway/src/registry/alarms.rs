@@ -11,7 +11,7 @@ use crate::clients::sql::{SqlError, Statement};
 
 /// More would be a mistake, and each costs time.
 const TARGETS_MAX: i64 = 10;
-/// As the time at which a trouble was told: it is never due again, for older releases too.
+/// As the time at which a trouble was told: it is never due again.
 const ACKNOWLEDGED: i64 = 1 << 40;
 /// The row of `settings` with the heartbeat URL. As a target's name it is invalid, so `alarms_told` can have it too.
 const HEARTBEAT: &str = "heartbeat url";

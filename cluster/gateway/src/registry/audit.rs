@@ -32,12 +32,10 @@ impl Registry {
                 [&entry.at, &entry.who, &entry.from, &entry.what, &hash]
                     .map(|text| Value::from(text.as_str())),
             );
-            // A few at a time, so that a long log shrinks without one large write. The CLI of a release from before
-            // finalizing takes a log that does not begin with 1 for a forged one.
+            // A few at a time, so that a long log shrinks without one large write.
             let oldest = Statement {
                 sql: "DELETE FROM audit WHERE number IN
-                        (SELECT number FROM audit WHERE number < ? ORDER BY number LIMIT 16)
-                      AND EXISTS (SELECT 1 FROM settings WHERE name = 'ever_finalized')",
+                        (SELECT number FROM audit WHERE number < ? ORDER BY number LIMIT 16)",
                 values: vec![(entry.number.saturating_sub(ENTRIES_KEPT) as i64).into()],
             };
             let append = Statement { sql: "INSERT INTO audit VALUES (?, ?, ?, ?, ?, ?, ?)", values };
@@ -74,7 +72,7 @@ mod tests {
     use crate::clients::sql::sqlite::Sqlite;
 
     #[test]
-    fn once_finalized_the_log_keeps_its_latest_entries_and_their_anchor() {
+    fn the_log_keeps_its_latest_entries_and_their_anchor() {
         let registry = Registry::new(Box::new(Sqlite::in_memory())).unwrap();
         let fill = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
                     INSERT INTO audit SELECT i, 0, '', '', '', '', '' FROM n";
@@ -83,9 +81,7 @@ mod tests {
             registry.append_audit(Entry::default()).unwrap();
             registry.audit_after(0).unwrap()[0].number
         };
-        assert_eq!(first_after_append(), 1);
-        registry.note_finalized().unwrap();
-        assert_eq!([(); 3].map(|()| first_after_append()), [17, 23, 24]);
-        assert_eq!(registry.audit_head().unwrap().number, 24 + ENTRIES_KEPT);
+        assert_eq!([(); 3].map(|()| first_after_append()), [17, 22, 23]);
+        assert_eq!(registry.audit_head().unwrap().number, 23 + ENTRIES_KEPT);
     }
 }

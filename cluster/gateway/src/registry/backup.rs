@@ -66,7 +66,7 @@ const OVERWRITTEN: [&str; 12] = [
 ];
 /// Records of work that was under way.
 const NOT_RESTORED: [&str; 3] = ["disruption_leases", "handover", "restore"];
-/// In the dump of a sealed registry: the alarm targets as another cluster can read them. Older gateways ignore it.
+/// In the dump of a sealed registry: the alarm targets as another cluster can read them.
 const OPENED_TARGETS: &str = "alarm_targets_opened";
 
 #[derive(Debug, thiserror::Error)]

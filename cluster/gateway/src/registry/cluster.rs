@@ -1,4 +1,4 @@
-//! The cluster's name and id, and when each node was last seen. All are rows of `settings`, which older gateways ignore.
+//! The cluster's name and id, and when each node was last seen. All are rows of `settings`.
 
 use std::collections::BTreeMap;
 

@@ -33,8 +33,8 @@ impl Registry {
     pub fn checkpoint_alarm(&self) -> Result<Option<String>, SqlError> {
         let sql = "SELECT 1 FROM dismissals LIMIT 1 OFFSET ?";
         let is_long = !self.query(sql, vec![(OPEN_DISMISSALS_ALARM as i64 - 1).into()])?.is_empty();
-        // Also false in the copy that serves without quorum, which lacks the checkpoint.
-        if !is_long || !self.was_ever_finalized()? {
+        // The copy that serves without quorum lacks the checkpoint, and this setting with it.
+        if !is_long || self.setting("cluster")?.is_none() {
             return Ok(None);
         }
         let open = self.open_dismissals()?.len();
@@ -95,17 +95,17 @@ impl Registry {
                 values: vec![],
             },
         ];
-        if self.was_ever_finalized()? {
-            let (checkpoint, all) = (self.checkpoint()?, self.all_dismissals()?);
-            let covered =
-                all.iter().skip(PEERS_MAX).filter(|it| checkpoint.covers(&it.node_id, &it.public_key));
-            for key in covered.map(|it| it.public_key.as_str()) {
-                let deletes = [
-                    "DELETE FROM dismissals WHERE public_key = ?",
-                    "DELETE FROM settings WHERE name = 'recovery:' || ?",
-                ];
-                statements.extend(deletes.map(|sql| Statement { sql, values: vec![key.into()] }));
-            }
+        let checkpoint = self.checkpoint()?;
+        let dismissals = self.all_dismissals()?;
+        let unlisted = dismissals.iter().skip(PEERS_MAX);
+        for covered in unlisted.filter(|it| checkpoint.covers(&it.node_id, &it.public_key)) {
+            let deletes = [
+                "DELETE FROM dismissals WHERE public_key = ?",
+                "DELETE FROM settings WHERE name = 'recovery:' || ?",
+            ];
+            statements.extend(
+                deletes.map(|sql| Statement { sql, values: vec![covered.public_key.as_str().into()] }),
+            );
         }
         self.sql.execute(&statements).map(drop)
     }
@@ -123,7 +123,7 @@ mod tests {
 
     fn registry() -> Registry {
         let registry = Registry::new(Box::new(Sqlite::in_memory())).unwrap();
-        registry.note_finalized().unwrap();
+        registry.set("cluster", "cluster").unwrap();
         registry
     }
 

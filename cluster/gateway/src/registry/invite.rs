@@ -15,7 +15,7 @@ pub(crate) struct Holder {
     pub code: String,
     /// Empty without an escrow.
     pub receipt_digest: String,
-    /// Digest of the bearer token of the machine's socket, which only that machine has. Empty for an older agent.
+    /// Digest of the bearer token of the machine's socket, which only that machine has. Empty if it sent none.
     pub credential: String,
 }
 

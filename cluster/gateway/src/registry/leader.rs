@@ -50,29 +50,6 @@ impl Registry {
     }
 }
 
-/// The former name of [`LeaderLease`].
-pub type Turn = LeaderLease;
-
-/// The former names of the methods above.
-#[doc(hidden)]
-impl Registry {
-    pub fn turn(&self) -> Result<Option<Turn>, SqlError> {
-        self.leader_lease()
-    }
-
-    pub fn take_turn(&self, own: Ipv4Addr, seen: Option<Turn>) -> Result<bool, SqlError> {
-        self.take_leader_lease(own, seen)
-    }
-
-    pub fn keep_turn(&self, own: Ipv4Addr) -> Result<bool, SqlError> {
-        self.renew_leader_lease(own)
-    }
-
-    pub fn give_turn_back(&self, own: Ipv4Addr) -> Result<(), SqlError> {
-        self.release_leader_lease(own)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -95,7 +95,7 @@ mod tests {
         let key = key.unwrap().unwrap();
         standby.load_excerpt(&registry.excerpt().unwrap()).unwrap();
         assert_eq!(standby.node_key(&key).unwrap(), Some((operator, scope.clone())));
-        assert_eq!(registry.operator(&token::digest(&key)).unwrap(), None, "as an older gateway looks");
+        assert_eq!(registry.operator(&token::digest(&key)).unwrap(), None, "the check for ordinary keys");
         assert!(scope.has(&own) && !scope.has(&Node { public_key: "the next".into(), ..own.clone() }));
         registry.set_record("key-nodes:a.b", &Scope::of(&[own, Node::example(3)])).unwrap();
         assert_eq!(registry.node_key(&key).unwrap(), None);

@@ -1,4 +1,4 @@
-//! Small named records, stored as JSON in rows of `settings`. They need no schema change, and older gateways ignore them.
+//! Small named records, stored as JSON in rows of `settings`. They need no schema change.
 
 use std::collections::BTreeMap;
 

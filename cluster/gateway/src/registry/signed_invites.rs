@@ -13,7 +13,6 @@ use crate::clients::sql::{SqlError, Value};
 const INVITE: &str = "invite:";
 /// Followed by the node's WireGuard key. The standby's excerpt has these rows too.
 const RECOVERY: &str = "recovery:";
-const EVER_FINALIZED: &str = "ever_finalized";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredInvite {
@@ -71,15 +70,6 @@ impl Registry {
 
     pub fn remove_recovery(&self, public_key: &str) -> Result<(), SqlError> {
         self.remove_record(&format!("{RECOVERY}{public_key}"))
-    }
-
-    /// Whether any release was ever finalized. From then on no node returns to one that rejects signed invites.
-    pub fn was_ever_finalized(&self) -> Result<bool, SqlError> {
-        Ok(self.record(EVER_FINALIZED)?.unwrap_or_default())
-    }
-
-    pub fn note_finalized(&self) -> Result<(), SqlError> {
-        self.set_record(EVER_FINALIZED, &true)
     }
 
     fn texts(&self, sql: &'static str, values: Vec<Value>) -> Result<BTreeSet<String>, SqlError> {

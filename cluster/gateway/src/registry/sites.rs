@@ -1,4 +1,4 @@
-//! The certificates of services' public names, and the attempts to get them. All are records, which older gateways ignore.
+//! The certificates of services' public names, and the attempts to get them. All are records.
 
 use std::collections::BTreeMap;
 

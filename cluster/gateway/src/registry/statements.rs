@@ -82,7 +82,7 @@ impl Registry {
         Ok(revisions.split_off(revisions.len().saturating_sub(REVISIONS_MAX)))
     }
 
-    /// Old secrets are not kept. The statement that is replaced may be one that an older gateway stored.
+    /// Old secrets are not kept. The statement that is replaced may have been stored without a revision.
     fn add_revision(&self, statement: &OwnerStatement) -> Result<(), SqlError> {
         let mut revisions = self.revisions()?;
         // Deployers' revisions must not displace the owner's. Each has all that the earlier ones changed.

@@ -1,5 +1,4 @@
-//! One record for each task of a service: its terms, its last runs, and which times of its schedule are used up. Older gateways
-//! ignore them.
+//! One record for each task of a service: its terms, its last runs, and which times of its schedule are used up.
 
 use std::collections::{BTreeMap, BTreeSet};
 

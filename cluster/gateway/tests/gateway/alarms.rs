@@ -344,9 +344,6 @@ async fn an_alarm_of_an_agent_reaches_report_and_metrics_and_is_sent_once_until_
             eventually("a round", async || (agent.statuses() > before).then_some(())).await;
         }
     };
-    agent.reports(json!({ "alarms": ["from an older agent"] }));
-    assert_eq!(gateway.report_of(&node_id).await.unwrap().alarms[0].text, "from an older agent");
-
     agent.reports(with_alarm("ipfs is at 91 %"));
     let metrics = gateway.client.get(gateway.url("/v1/fleet/metrics")).bearer_auth(&gateway.admin_key);
     let metrics = String::from_utf8(metrics.send().await.unwrap().body().await.unwrap().into()).unwrap();

@@ -110,7 +110,7 @@ async fn the_key_of_a_node_that_failed_is_not_handed_out() {
 }
 
 #[actix_web::test]
-async fn the_report_warns_until_the_receipt_unless_the_cli_is_too_old_to_send_one() {
+async fn the_report_warns_until_the_receipt_if_the_request_had_an_escrow() {
     for has_escrow in [true, false] {
         let (gateway, mut node, invite, node_id) = uncommitted(has_escrow).await;
         assert!(state(&gateway, &invite).await["file"].is_null(), "the volume is not final");

@@ -29,12 +29,6 @@ fn machine(node_id: &str, wireguard: u8) -> Admission {
 
 /// With one node, which is down.
 pub async fn cluster() -> Gateway {
-    let gateway = unfinalized_cluster().await;
-    gateway.registry().note_finalized().unwrap();
-    gateway
-}
-
-async fn unfinalized_cluster() -> Gateway {
     let gateway = Gateway::start_with(Setting { guardians: 0, ..Setting::default() }).await;
     let (wg_ip, id) = (gateway.overlay(2), public_key(CLUSTER));
     let signature = key(OWNER).sign(&machine(&format!("node-{wg_ip}"), CLUSTER).to_string()).to_string();
@@ -99,18 +93,6 @@ async fn enroll(
     let admission = json!({ "cluster": public_key(CLUSTER), "signature": signature.to_string() });
     let body = json!({ "code": code, "token": token, "node_ip": "203.0.113.7", "admission": admission });
     read(gateway.client.post(gateway.url("/v1/node/enroll")).send_json(&body).await.unwrap()).await
-}
-
-#[actix_web::test]
-async fn no_invite_is_drafted_while_a_node_may_roll_back() {
-    let gateway = unfinalized_cluster().await;
-    let terms = async || gateway.post(INVITE_TERMS_PATH, json!({})).await;
-    refused(terms().await, 503, "no node reports its release");
-    let node = crate::statements::start_agent(&gateway, 2, Some(OWNER));
-    refused(terms().await, 409, "orama release finalize");
-    node.lock().unwrap().1.finalized = true;
-    node.lock().unwrap().1.can_roll_back = false;
-    assert_eq!(terms().await.0, 200);
 }
 
 #[actix_web::test]

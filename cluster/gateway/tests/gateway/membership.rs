@@ -50,7 +50,7 @@ async fn two_rounds(refusing: &Member) {
 async fn every_node_is_told_of_the_others_and_then_left_in_peace() {
     let (mut gateway, mut members) = cluster(&[5, 6, 7]).await;
     let refusing = members.pop().unwrap();
-    refusing.knows(u64::MAX);
+    refusing.refuses_lists(true);
     gateway.run().await;
     for (member, own, other) in [(&members[0], 5, 6), (&members[1], 6, 5)] {
         let list = told(&gateway, member).await;
@@ -89,15 +89,12 @@ async fn site_and_operator_labels_reach_the_nodes_and_the_report() {
 
 #[actix_web::test]
 async fn a_node_gets_a_delta_if_it_can_rebuild_the_list_and_the_whole_list_otherwise() {
-    let (mut gateway, members) = cluster(&[5, 6, 7, 8]).await;
-    let [steady, rebooted, rolled_back, older] = &members[..] else { unreachable!() };
-    [steady, rebooted, rolled_back].iter().for_each(|member| member.takes_deltas(true));
+    let (mut gateway, members) = cluster(&[5, 6]).await;
     gateway.run().await;
     for member in &members {
         told(&gateway, member).await;
     }
-    rebooted.takes_deltas(true);
-    rolled_back.takes_deltas(false);
+    members[1].forgets_last_list();
     for (code, address) in [("ABCD2345", "203.0.113.7"), ("ABCD2346", "203.0.113.8")] {
         let mut node = FakeNode::waiting(&gateway, code, address.as_bytes()[10]).await;
         let enrolled = gateway.enroll_node(&mut node, code, address).await;
@@ -105,10 +102,9 @@ async fn a_node_gets_a_delta_if_it_can_rebuild_the_list_and_the_whole_list_other
             assert!(told(&gateway, member).await.peers.iter().any(|peer| peer.node_id == enrolled.node_id));
         }
     }
-    for member in [steady, rebooted] {
+    for member in &members {
         assert_eq!(member.deltas(), member.lists().len() - 1);
     }
-    assert_eq!((rolled_back.deltas(), older.deltas()), (1, 0));
 }
 
 #[actix_web::test]
@@ -138,9 +134,9 @@ async fn an_enrollment_is_told_at_once() {
 }
 
 #[actix_web::test]
-async fn an_old_agent_is_asked_once_and_a_restored_store_catches_up() {
+async fn a_restored_store_catches_up() {
     let (mut gateway, members) = cluster(&[5, 6, 7]).await;
-    members[0].is_old(true);
+    members[0].refuses_lists(true);
     let newest = gateway.registry().peers_revision().unwrap();
     let store = rusqlite::Connection::open(gateway.folder.path().join("data/gateway.db")).unwrap();
     store.execute("UPDATE peers_revision SET revision = revision - 1000", []).unwrap();
@@ -151,9 +147,8 @@ async fn an_old_agent_is_asked_once_and_a_restored_store_catches_up() {
     gateway.run().await;
     let list = told_eventually_above(&members[1], newest - 500).await;
     assert!(list < newest + 100, "{list}");
-    two_rounds(&members[2]).await;
-    assert!(members[0].lists().is_empty() && members[0].statuses() <= 2, "{}", members[0].statuses());
-    assert_eq!(members[2].last_list().unwrap().revision, u64::MAX);
+    two_rounds(&members[0]).await;
+    assert_eq!(told(&gateway, &members[2]).await.revision, list);
     assert_eq!(gateway.registry().peers_revision().unwrap(), list);
 }
 
@@ -233,7 +228,7 @@ async fn an_agent_that_knows_of_no_leave_is_stopped_and_nobody_orders_a_leave_pa
     let (status, body) = gateway.post(&command, json!({ "action": "leave" })).await;
     assert!(status == 400 && body.to_string().contains("/v1/node/leave"), "{status} {body}");
     assert!(members[0].commands().is_empty());
-    members[0].is_old(true);
+    members[0].cannot_leave();
     assert_eq!(gateway.post("/v1/node/leave", json!({ "node_id": node_id })).await.0, 200);
     assert_eq!(members[0].commands(), [json!({ "action": "leave" }), json!({ "action": "stop" })]);
 }

@@ -18,7 +18,7 @@ async fn only_a_copy_that_the_node_verifies_replaces_another() {
     let agent = FakeAgent::start(gateway.overlay(2), gateway.config.agent.port).await;
     for (verdict, file, kept) in [
         (409, "01", None),
-        (404, "02", Some("02")),
+        (503, "02", Some("02")),
         (503, "03", Some("02")),
         (409, "04", Some("02")),
         (200, "05", Some("05")),
@@ -45,16 +45,12 @@ async fn a_leave_that_ends_self_unlocking_needs_each_node_to_verify_its_copy() {
     let leave = async || gateway.post("/v1/node/leave", json!({ "node_id": leaver })).await;
     let warns = async || format!("{:?}", gateway.report().await).contains("no copy of its recovery file");
 
-    agent.answers(404, "{}");
+    agent.answers(503, "{}");
     assert!(warns().await);
     refused(leave().await, 409, "`orama node export-recovery`");
     assert_eq!(gateway.post(RECOVERY_COPIES_PATH, copy(2, "01")).await.0, 200);
     assert!(!warns().await);
-    for (verdict, next) in [
-        (404, format!("update {stayer}")),
-        (503, format!("leave {stayer} --force")),
-        (409, "export-recovery".into()),
-    ] {
+    for (verdict, next) in [(503, format!("leave {stayer} --force")), (409, "export-recovery".into())] {
         agent.answers(verdict, "{}");
         refused(leave().await, 409, &next);
     }

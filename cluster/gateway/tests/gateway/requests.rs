@@ -85,7 +85,7 @@ async fn diagnosis_and_log_search_reach_the_agent_as_parsed() {
         assert_eq!(get(wrong).await.0, 400, "{wrong}");
     }
     assert!(agent.heard().is_empty());
-    // The CLI recognizes an older agent by this status.
+    // An agent's refusal keeps its status.
     agent.answers(404, r#"{"error":"no such path"}"#);
     assert_eq!(get("diagnosis?topic=kernel").await.0, 404);
 }

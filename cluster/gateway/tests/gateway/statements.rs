@@ -11,7 +11,7 @@ use orama_protocol::finalize::{
 };
 use orama_protocol::recovery::SEALING_KEY_PATH;
 use orama_protocol::roles::{NodeRole, Roles};
-use orama_protocol::signing::{AGENT_SIGNING_PATH, SIGNING_PATH};
+use orama_protocol::signing::SIGNING_PATH;
 use orama_protocol::statement::*;
 use orama_wallet::SecretKey;
 use orama_wallet::keystore::Cost;
@@ -45,8 +45,7 @@ fn settings(text: &str, cluster: &str, sequence: u64) -> OwnerStatement {
 fn answer(held: &Held, authority: &Authority, request: &HttpRequest, body: &[u8]) -> HttpResponse {
     let (held, release) = &mut *held.lock().unwrap();
     match request.path() {
-        AGENT_SIGNING_PATH if release.version == "old" => return HttpResponse::NotFound().finish(),
-        AGENT_STATEMENTS_PATH | AGENT_SIGNING_PATH => {
+        AGENT_STATEMENTS_PATH => {
             let head = |it: &OwnerStatement| StatementHead {
                 sequence: it.sequence,
                 sha256: it.sha256(),
@@ -99,27 +98,13 @@ async fn state(gateway: &Gateway) -> ClusterStatements {
 }
 
 #[actix_web::test]
-async fn summaries_wait_until_no_node_can_run_a_release_that_rejects_them() {
+async fn nothing_stands_against_signing_a_summary_even_if_the_registry_is_damaged() {
     let gateway = Gateway::start().await;
-    let obstacle = async || gateway.get(SIGNING_PATH).await.1["obstacle"].to_string();
-    for last in [5, 6] {
-        gateway.add_node(last, AGENT_TOKEN);
-    }
-    let first = start_agent(&gateway, 5, Some(1));
-    assert!(obstacle().await.contains("may still roll back"));
-    first.lock().unwrap().1.can_roll_back = false;
-    for (version, expected) in [("old", "unreachable"), ("2", "null")] {
-        let finalization = Finalization { version: Some(version.into()), finalized: true, waiting: None };
-        gateway.registry().set_finalization(&finalization).unwrap();
-        assert!(obstacle().await.contains(expected), "{version}");
-    }
-    let old = NodeRelease { version: "old".into(), finalized: true, ..NodeRelease::default() };
-    start_agent(&gateway, 6, Some(1)).lock().unwrap().1 = old;
-    assert!(obstacle().await.contains("too old"));
-
+    gateway.add_node(5, AGENT_TOKEN);
     let store = rusqlite::Connection::open(&gateway.config.store).unwrap();
     store.execute_batch("DROP TABLE wireguard_peers").unwrap();
-    assert!(obstacle().await.contains("cannot read the registry"));
+    let (status, body) = gateway.get(SIGNING_PATH).await;
+    assert_eq!((status.as_u16(), body), (200, json!({ "obstacle": null })));
 }
 
 #[actix_web::test]
@@ -192,7 +177,7 @@ async fn settings_need_the_owner_and_reach_a_node_that_was_off() {
 async fn the_history_has_the_latest_revisions_and_no_secret() {
     let gateway = Gateway::start().await;
     let (cluster, last) = (state(&gateway).await.cluster, REVISIONS_MAX as u64 + 3);
-    // As an older gateway left it.
+    // A statement that was stored without a revision.
     gateway.registry().set_record("statement:settings", &settings("", &cluster, 1)).unwrap();
     for sequence in 2..=last {
         assert_eq!(

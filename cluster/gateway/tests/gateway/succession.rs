@@ -74,11 +74,6 @@ async fn a_succession_keeps_what_the_cluster_relies_on_and_ends_the_former_owner
     let gateway = cluster().await;
     let founder = Owner::from(key(FOUNDER).public_key().address());
     let outdated = next(&gateway, &founder, [FOUNDER, 8, 9]).await;
-    submit(&gateway, &outdated, 409, "finalized release").await;
-    let obstacle = async || gateway.get(OWNER_SIGNED_PATH).await.1["obstacle"].clone();
-    assert!(obstacle().await.to_string().contains("finalized release"), "known before anyone signs");
-    gateway.registry().note_finalized().unwrap();
-    assert_eq!(obstacle().await, Value::Null);
     assert_eq!(decide(&gateway, 1, &[FOUNDER]).await, 200);
     submit(&gateway, &outdated, 409, "kind finalize").await;
 

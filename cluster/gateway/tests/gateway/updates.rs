@@ -13,9 +13,6 @@ async fn orders_go_to_the_agent_and_a_reboot_passes_the_guard() {
     let node_id = gateway.add_node(5, AGENT_TOKEN);
     let agent = Member::start(gateway.overlay(5), gateway.config.agent.port).await;
     let path = format!("/v1/node/update?node_id={node_id}");
-    let (status, body) = gateway.post(&path, json!({ "order": "check" })).await;
-    assert!(status == 501 && body.to_string().contains("older than OS updates"), "{status} {body}");
-
     agent.update("1.0.0", json!({ "state": "ready", "why": "x".repeat(999) }));
     let (status, body) = gateway.post(&path, json!({ "order": "check", "version": "1.1.0" })).await;
     assert_eq!((status.as_u16(), body), (200, json!({ "status": "done" })));
@@ -39,7 +36,7 @@ async fn the_report_has_the_age_of_a_release_whatever_date_a_node_claims() {
     gateway.add_node(5, AGENT_TOKEN);
     let agent = Member::start(gateway.overlay(5), gateway.config.agent.port).await;
     let ages = async || gateway.get("/v1/fleet/report").await.1["release_ages"].clone();
-    assert_eq!(ages().await, Value::Null, "an older agent has no date");
+    assert_eq!(ages().await, Value::Null, "the node reports no date");
     for (date, old) in [(u64::MAX, false), (1, true)] {
         agent.reports(json!({ "version": "1.0.0", "source_date": date }));
         let ages = ages().await;

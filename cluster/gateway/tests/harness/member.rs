@@ -10,6 +10,7 @@ use orama_protocol::agent::WireguardStatus;
 use orama_protocol::delta::{Delta, digest};
 use orama_protocol::peers::{
     CustodyHolder, CustodyStatus, Endpoints, EndpointsTaken, PeerEndpoint, PeerList, PeersAccepted,
+    REVISION_SKEW_SECONDS,
 };
 use orama_protocol::service_data::KEEP_DATA;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, OwnerStatement};
@@ -20,8 +21,8 @@ use super::node::AGENT_TOKEN;
 #[derive(Default)]
 struct State {
     lists: Vec<PeerList>,
-    /// The text of its last list, if it takes deltas.
-    base: Option<String>,
+    /// The text of its last list, to which a delta applies.
+    base: String,
     deltas: usize,
     statuses: usize,
     commands: Vec<Value>,
@@ -30,17 +31,18 @@ struct State {
     custody: Option<CustodyStatus>,
     /// Splits its key anew over the guardians of a list, as soon as it takes one.
     moves_shares: bool,
-    /// An agent from before lists of peers.
-    old: bool,
+    refuses_lists: bool,
+    /// It hears the command to leave, and fails to carry it out.
+    cannot_leave: bool,
     /// Whether its own guardian is well; none: it has none.
     guardian: Option<bool>,
     /// It waits for its key.
     locked: bool,
     interface: Option<WireguardStatus>,
-    /// Its WireGuard peers, by key. As in released agents, only a list of a higher revision expels one.
+    /// Its WireGuard peers, by key. As under an external gateway, a list that repeats a revision expels none.
     peers: BTreeMap<String, Ipv4Addr>,
     endpoints: Vec<PeerEndpoint>,
-    /// Version and `os_update`; none: an agent from before updates.
+    /// Version and `os_update`, if it reports an update.
     update: Option<(String, Value)>,
     update_orders: Vec<Value>,
     refuses_updates: bool,
@@ -107,13 +109,17 @@ impl Member {
         self.state.lock().unwrap().moves_shares = moves;
     }
 
-    pub fn is_old(&self, old: bool) {
-        self.state.lock().unwrap().old = old;
+    pub fn refuses_lists(&self, refuses: bool) {
+        self.state.lock().unwrap().refuses_lists = refuses;
     }
 
-    /// Also forgets its last list, as after a reboot.
-    pub fn takes_deltas(&self, takes: bool) {
-        self.state.lock().unwrap().base = takes.then(String::new);
+    pub fn cannot_leave(&self) {
+        self.state.lock().unwrap().cannot_leave = true;
+    }
+
+    /// As after a reboot.
+    pub fn forgets_last_list(&self) {
+        self.state.lock().unwrap().base.clear();
     }
 
     /// How many it was sent, accepted or not.
@@ -252,8 +258,9 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
             if let Some(effect) = state.effect.take() {
                 effect();
             }
-            if state.old && order["action"] == "leave" {
-                return HttpResponse::BadRequest().json(json!({ "error": "unknown action `leave`" }));
+            if state.cannot_leave && order["action"] == "leave" {
+                return HttpResponse::InternalServerError()
+                    .json(json!({ "error": "cannot erase the volume" }));
             }
             HttpResponse::Ok().json(json!({ "status": "done" }))
         }
@@ -264,33 +271,37 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
         ("POST", "/v1/agent/update") if state.refuses_updates => {
             HttpResponse::Conflict().json(json!({ "error": "the node is about to reboot" }))
         }
-        ("POST", "/v1/agent/update") if state.update.is_some() => {
+        ("POST", "/v1/agent/update") => {
             state.update_orders.push(serde_json::from_slice(body).unwrap());
             HttpResponse::Ok().json(json!({ "status": "done" }))
         }
-        ("PUT", "/v1/agent/endpoints") if !state.old => {
+        ("PUT", "/v1/agent/endpoints") => {
             let told: Endpoints = serde_json::from_slice(body).unwrap();
             let changed = told.endpoints.len();
             state.endpoints.extend(told.endpoints);
             HttpResponse::Ok().json(EndpointsTaken { changed })
         }
-        ("PUT", "/v1/agent/peers") if !state.old => {
+        ("PUT", "/v1/agent/peers") if state.refuses_lists => {
+            HttpResponse::InternalServerError().json(json!({ "error": "cannot write the list" }))
+        }
+        ("PUT", "/v1/agent/peers") => {
             let mut text = String::from_utf8(body.to_vec()).unwrap();
             if let Ok(delta) = serde_json::from_str::<Delta>(&text) {
                 state.deltas += 1;
-                match state.base.as_ref().and_then(|base| delta.apply(base)) {
+                match delta.apply(&state.base) {
                     Some(whole) => text = whole,
                     None => return HttpResponse::BadRequest().json(json!({ "error": "no list" })),
                 }
             }
             let list: PeerList = serde_json::from_str(&text).unwrap();
-            if list.revision < revision {
+            let is_believed =
+                revision <= jiff::Timestamp::now().as_second().cast_unsigned() + REVISION_SKEW_SECONDS;
+            if list.revision < revision && is_believed {
                 return HttpResponse::Conflict().json(json!({ "error": format!("{revision} is known") }));
             }
             let mut accepted = json!(PeersAccepted { status: "accepted".into(), revision: list.revision });
-            if let Some(base) = &mut state.base {
-                (accepted["digest"], *base) = (digest(&text).into(), text);
-            }
+            accepted["digest"] = digest(&text).into();
+            state.base = text;
             state.peers.retain(|key, _| list.revision == revision || !list.expelled.contains(key));
             if state.moves_shares {
                 let staying = list.peers.iter().filter(|peer| peer.guardian && !peer.leaving);
@@ -330,9 +341,10 @@ fn status(state: &State, revision: u64) -> Value {
         // One that has nothing ready any more has just booted.
         status["uptime_seconds"] = json!(if update["state"] == "ready" { 7777 } else { 0 });
     }
-    if !state.old {
-        status["peers_revision"] = json!(revision);
-        status["custody"] = json!(state.custody);
+    status["peers_revision"] = json!(revision);
+    status["custody"] = json!(state.custody);
+    if !state.locked {
+        status["own_data"] = json!({});
     }
     status.as_object_mut().unwrap().extend(state.reported.clone());
     status

@@ -1,9 +1,8 @@
 //! Binds each identity with shares of a disk key to the mesh address that stored them, and limits what one address stores.
 //!
-//! A node shows the same identity to all its guardians, and released agents can unlock with no other. So the identity
+//! A node shows the same identity to all its guardians, and can unlock with no other. So the identity
 //! alone proves nothing: from any other address it stands for a scoped identity, which has its own secrets. Refusing
 //! such requests instead would let a peer keep a node out of a new guardian, by storing under its identity first.
-//! Earlier releases do not find a scoped share, so only a node that says that its release is finalized may store the first.
 
 use std::net::IpAddr;
 
@@ -67,7 +66,6 @@ impl Watch {
     pub fn put(
         &self,
         (presented, source): (&Identity, IpAddr),
-        is_finalized: bool,
         name: &SecretName,
         version: u64,
         share: Zeroizing<Vec<u8>>,
@@ -81,8 +79,8 @@ impl Watch {
                 "a share of a disk key has at most {DISK_SHARE_LIMIT_BYTES} bytes"
             )));
         }
-        let claimed = self.claim(presented, source, is_finalized).map_err(|crowded| crowded.to_string());
-        let identity = claimed.flatten().map_err(PutError::Full)?;
+        let identity =
+            self.claim(presented, source).map_err(|crowded| PutError::Full(crowded.to_string()))?;
         self.check_quota((&identity, name), share.len(), source)
             .and_then(|()| self.store.put(&identity, name, version, share, now_ns))
             .inspect_err(|_| self.unbind_if_empty(&identity))?;
@@ -103,25 +101,14 @@ impl Watch {
 
     /// Resolves and binds under one lock, so that two addresses never get the same identity. Owners whose last share
     /// went without this guardian noticing make room.
-    fn claim(
-        &self,
-        presented: &Identity,
-        source: IpAddr,
-        may_scope: bool,
-    ) -> Result<Result<Identity, String>, Crowded> {
+    fn claim(&self, presented: &Identity, source: IpAddr) -> Result<Identity, Crowded> {
         let now = self.now();
         let attempt = || {
             let mut machine = self.machine();
             let identity = machine.resolve(presented, source);
-            if let Some(home) = machine.home(presented).filter(|_| !may_scope && !machine.knows(&identity)) {
-                return Ok(Err(format!(
-                    "{home} has stored shares under this node's identity; if an earlier enrollment had that address, \
-                     reboot the machine and enroll it with a new invite, otherwise revoke that peer"
-                )));
-            }
             machine.admit(&identity, source)?;
             machine.owner(&identity, now).claimed_by = Some(source);
-            Ok(Ok(identity))
+            Ok(identity)
         };
         attempt().or_else(|crowded: Crowded| {
             let owners = self.machine().in_the_way(crowded);

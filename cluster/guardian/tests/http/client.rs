@@ -149,11 +149,6 @@ impl Guardian {
         self.send("PUT", &path(name), Some(token), body.as_bytes())
     }
 
-    /// As a node whose release is finalized.
-    pub fn put_finalized(&self, token: &str, name: &str, share: &[u8], version: u64) -> Answer {
-        self.put(&format!("{token}\r\nX-Release-Finalized: 1"), name, share, version)
-    }
-
     pub fn get(&self, token: &str, name: &str) -> Answer {
         self.send("GET", &path(name), Some(token), b"")
     }

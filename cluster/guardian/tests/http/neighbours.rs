@@ -33,7 +33,7 @@ fn a_peer_neither_reads_nor_deletes_nor_replaces_a_nodes_shares() {
         calling_from(PEER, || attack(&own));
         as_peer(&guardian, &identity('a'), |token| {
             for name in [NAME, NEXT, "note"] {
-                assert_eq!(guardian.put_finalized(token, name, b"forged", u64::MAX).status, 200);
+                assert_eq!(guardian.put(token, name, b"forged", u64::MAX).status, 200);
             }
         });
         assert_eq!(guardian.share(&own, NAME), b"share");
@@ -90,7 +90,7 @@ fn a_peer_that_stores_first_does_not_keep_the_node_out_nor_from_being_revoked() 
         assert_eq!(guardian.put(token, NAME, b"forged", 9).status, 200)
     });
     let digest = holds(&guardian)["owners"][0]["owner"].clone();
-    assert_eq!(guardian.put_finalized(&guardian.session(&identity('a')), NAME, b"share", 1).status, 200);
+    assert_eq!(guardian.put(&guardian.session(&identity('a')), NAME, b"share", 1).status, 200);
     // Anyone can compute the node's scoped identity.
     for stored in std::fs::read_dir(folder.path()).unwrap() {
         let stored = stored.unwrap().file_name().into_string().unwrap();
@@ -106,32 +106,12 @@ fn a_peer_that_stores_first_does_not_keep_the_node_out_nor_from_being_revoked() 
 }
 
 #[test]
-fn until_its_release_is_finalized_a_node_stores_only_where_the_previous_release_looks() {
-    let folder = folder();
-    let guardian = start_watched(folder.path(), None);
-    as_peer(&guardian, &identity('a'), |token| {
-        assert_eq!(guardian.put(token, NAME, b"first", 1).status, 200)
-    });
-    let own = guardian.session(&identity('a'));
-    // The last is of an enrollment that is repeated at another address.
-    for name in [NAME, NEXT, "luks-ffeeddccbbaa99887766554433221100-g1"] {
-        let refused = guardian.put(&own, name, b"share", 1);
-        assert_eq!(refused.status, 400, "{name} is not at {}", guardian.file(&identity('a'), name).display());
-        assert!(refused.error().contains("127.0.0.9"), "{}", refused.error());
-    }
-    assert_eq!(holds(&guardian)["owners"].as_array().unwrap().len(), 1);
-    assert_eq!(guardian.put_finalized(&own, NAME, b"share", 1).status, 200);
-    // Later releases roll back only to one that finds it.
-    assert_eq!(guardian.put(&own, NEXT, b"share", 2).status, 200);
-}
-
-#[test]
 fn the_digest_that_a_node_has_where_a_peer_stored_first_revokes_it_elsewhere_too() {
     let folders = [folder(), folder()];
     let [raced, other] = folders.each_ref().map(|folder| start_watched(folder.path(), None));
     as_peer(&raced, &identity('a'), |token| assert_eq!(raced.put(token, NAME, b"first", 1).status, 200));
     for guardian in [&raced, &other] {
-        assert_eq!(guardian.put_finalized(&guardian.session(&identity('a')), NAME, b"share", 1).status, 200);
+        assert_eq!(guardian.put(&guardian.session(&identity('a')), NAME, b"share", 1).status, 200);
     }
     let owners = holds(&raced)["owners"].as_array().unwrap().clone();
     let digest = &owners.iter().find(|owner| owner["wg_ip"] == "127.0.0.1").unwrap()["owner"];

@@ -1,11 +1,9 @@
 //! Collects what the node view shows from the node's agent. Each part may be missing without hiding the others.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use orama_protocol::agent::Status;
-use orama_protocol::logs::{AGENT_SEARCH_PATH, LogExcerpt, LogPage, LogQuery, plain};
+use orama_protocol::logs::{AGENT_SEARCH_PATH, LogExcerpt, LogPage, LogQuery};
 
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::status;
@@ -20,7 +18,7 @@ pub struct Details {
     pub log: Result<LogExcerpt, String>,
 }
 
-/// The agent's Prometheus text, which every agent version serves.
+/// The agent's Prometheus text.
 #[derive(Default)]
 pub struct Metrics(String);
 
@@ -52,26 +50,10 @@ impl Details {
 }
 
 async fn log(agents: &Agents, node: &Node, query: &LogQuery) -> Result<LogExcerpt, String> {
-    let get = async |path: String| {
-        agents.ask(node, Ask::Get(&path), Some(TIMEOUT)).await.map_err(|error| error.to_string())
-    };
+    let path = format!("{AGENT_SEARCH_PATH}?{}", query.encode());
+    let reply = agents.ask(node, Ask::Get(&path), Some(TIMEOUT)).await.map_err(|error| error.to_string())?;
     let service = query.service.as_deref().unwrap_or_default();
-    let reply = get(format!("{AGENT_SEARCH_PATH}?{}", query.encode())).await?;
-    let excerpt = if reply.status == StatusCode::NOT_FOUND {
-        // An older agent, which cannot search.
-        let tail = LogQuery { grep: None, ..query.clone() };
-        let reply = get(format!("/v1/agent/logs?{}", tail.encode())).await?;
-        let logs = serde_json::from_slice::<BTreeMap<String, String>>(&reply.body).unwrap_or_default();
-        logs.get(service).map(|text| LogExcerpt {
-            text: text.lines().map(|line| plain(line) + "\n").collect(),
-            error: query
-                .grep
-                .as_ref()
-                .map(|_| "this node's agent is too old to search; showing its last lines".into()),
-            ..LogExcerpt::default()
-        })
-    } else {
-        serde_json::from_slice::<LogPage>(&reply.body).ok().and_then(|mut page| page.logs.remove(service))
-    };
+    let page = serde_json::from_slice::<LogPage>(&reply.body).ok();
+    let excerpt = page.and_then(|mut page| page.logs.remove(service));
     excerpt.ok_or_else(|| format!("the node returned no log for {service}"))
 }

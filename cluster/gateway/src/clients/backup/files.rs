@@ -91,10 +91,7 @@ impl Folder {
         let (folder, query, (sender, checked)) = (self.clone(), query_of(part), sync_channel(1));
         let check = move || drop(sender.send(folder.step(FilesStep::Check, &query, PROGRAM_LIMIT)));
         orama_runtime::thread("backup-check", check)?;
-        match receive(&checked, go_on)?.has_checked_options || part.format == FILES_FORMAT {
-            true => Ok(()),
-            false => Err(Error::other("the node's release cannot restore such a part; update the node")),
-        }
+        receive(&checked, go_on).map(drop)
     }
 
     pub fn switch(&self, part: &Part) -> Result<()> {
@@ -199,18 +196,5 @@ mod tests {
             read(&[STARTED, (200, "ab"), (409, "exit status: 1")]).unwrap_err().contains("exit status: 1")
         );
         assert!(read(&[STARTED, (200, "ab")]).is_err(), "the agent has died");
-    }
-
-    #[test]
-    fn an_agent_that_ignores_the_options_gets_only_plain_files() {
-        let is_staged = |format: &str, answers| {
-            let part = Part { name: "db".into(), format: format.into(), bytes: 0, sha256: "0".into() };
-            folder(answers).stage(&part, std::io::empty(), &|| Ok(())).is_ok()
-        };
-        assert!(is_staged("files", &[(200, "{}")]));
-        for format in ["export", "export-unplaced", "files-unplaced"] {
-            assert!(!is_staged(format, &[(200, "{}")]), "{format}");
-            assert!(is_staged(format, &[(200, r#"{"has_checked_options":true}"#)]), "{format}");
-        }
     }
 }

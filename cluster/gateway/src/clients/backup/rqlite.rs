@@ -35,7 +35,7 @@ fn patiently<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
-/// An older rqlited can hold acknowledged writes in an open transaction, and leaves them out of its backup.
+/// A replayed log can leave a transaction open, and rqlited leaves its acknowledged writes out of the backup.
 fn check_committed(leader: &Endpoint) -> Result<()> {
     let response =
         leader.post("/db/execute?transaction", "application/json", &mut &br#"["SELECT 1"]"#[..])?;
@@ -107,7 +107,7 @@ impl Database {
     }
 }
 
-/// An older rqlited appends an error to the file that it is sending, and ends the response normally.
+/// Fails at the end of a SQLite file whose length does not fit its header.
 struct Whole<R> {
     input: R,
     page_bytes: u64,

@@ -264,16 +264,11 @@ impl BackupJobs {
             ));
         }
         let staged = order.parts.iter().any(|part| part.name != REGISTRY_PART);
-        let (mut services, mut finalized) = (Services::default(), false);
-        if staged {
-            services = self.survey(agents).await?;
-            let finalization = self.registry.store(Registry::finalization).await.map_err(Error::other)?;
-            finalized = finalization.is_some_and(|release| release.finalized);
-        }
+        let services = if staged { self.survey(agents).await? } else { Services::default() };
         let (challenge, backup) = (order.challenge.clone(), order.backup.clone());
         let unplaced = order.parts.iter().filter(|part| split_format(&part.format).1);
         let unplaced = Vec::from_iter(unplaced.map(|part| part.name.clone()));
-        let session = Mutex::new((Session::new(order, services, finalized)?, orama_runtime::now()));
+        let session = Mutex::new((Session::new(order, services)?, orama_runtime::now()));
         let begun = move |unfinished: &mut Unfinished| {
             unfinished.staged |= staged;
             unfinished.unplaced.extend(unplaced);

@@ -32,8 +32,8 @@ pub fn note_saved(registry: &Registry, files: &Files) -> Result<(), SqlError> {
     if saved(registry)?.as_ref() == Some(files) { Ok(()) } else { registry.set_record(RECORD, files) }
 }
 
-/// The text of the alarm. A cluster without a backup key or any backup has none. If it has a backup key but no record, as after
-/// release 0.5, its backups are assumed to have today's files.
+/// The text of the alarm. A cluster without a backup key or any backup has none. If it has a backup key but no record, as in a
+/// registry that release 0.5 stored, its backups are assumed to have today's files.
 pub fn outdated(
     registry: &Registry,
     config: &Config,

@@ -62,8 +62,7 @@ fn folder_of(part: &str, format: &str, services: &Services) -> Option<Result<Fol
 }
 
 impl Session {
-    /// `finalized`: no node runs, or can return to, an earlier release.
-    pub fn new(order: Restore, services: Services, finalized: bool) -> Result<Self> {
+    pub fn new(order: Restore, services: Services) -> Result<Self> {
         if order.parts.is_empty() {
             return Err(refused("the statement names no part".into()));
         }
@@ -73,11 +72,11 @@ impl Session {
                 continue;
             }
             let driver = services.driver(name, format).map_err(context(format!("cannot restore {name}")))?;
-            let unknown = services.by_name[name].differing + if finalized { 0 } else { services.unreachable };
-            if matches!(driver, Driver::Rqlite(_)) && unknown > 0 {
+            let differing = services.by_name[name].differing;
+            if matches!(driver, Driver::Rqlite(_)) && differing > 0 {
                 return Err(Error::other(format!(
-                    "cannot restore {name}: {unknown} nodes may run a release that would ignore the restore; \
-                     update them, or bring them back"
+                    "cannot restore {name}: {differing} nodes declare its backup differently, and might ignore the \
+                     restore; finish the update first"
                 )));
             }
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use orama_protocol::backup::{REGISTRY_PART, Summary, split_part};
 use serde::{Deserialize, Serialize};
 
-use crate::clock::rfc3339;
+use crate::clock::{pause_seconds, rfc3339};
 
 pub const RECORD: &str = "backups";
 /// After a failure. It doubles with each further one, up to the shortest interval.
@@ -58,8 +58,8 @@ pub struct History {
     /// The latest of those times, until a backup begins.
     changed_at: Option<i64>,
     restored_at: Option<i64>,
-    /// Whether a release that knows reused parts has been finalized. Release 0.5 drops this field.
-    pub was_finalized: bool,
+    /// Only the previous release reads this: it reuses no part of an earlier backup while it is false.
+    was_finalized: bool,
     /// The plan's, and since when they apply.
     intervals: (BTreeMap<String, i64>, i64),
 }
@@ -78,6 +78,7 @@ impl History {
 
     /// Records what has changed in the plan since the last call.
     pub fn notice(&mut self, plan: &Plan, now: i64) {
+        self.was_finalized = true;
         if let Some(known) = self.versions.replace(plan.versions.clone()) {
             for (name, _) in plan.versions.iter().filter(|(name, version)| known.get(*name) != Some(version))
             {
@@ -112,7 +113,7 @@ impl History {
         let regular = match (self.attempts, &self.last) {
             (0, None) => self.since,
             (0, Some(_)) => self.since + shortest,
-            (attempts, _) => self.attempted_at + shortest.min(RETRY_SECONDS << (attempts - 1).min(20)),
+            (attempts, _) => self.attempted_at + pause_seconds(RETRY_SECONDS, shortest, attempts - 1),
         };
         // A service that was due at a failed attempt waits for the retry.
         let own = self.saved.iter().map(|(service, at)| at + plan.interval_of(service));

@@ -209,10 +209,10 @@ pub fn back_up(
     let plan = plan(registry, &settings, Key::read(registry, config).ok().as_ref()).map_err(Error::other)?;
     let note = |change: &dyn Fn(&mut History)| update(registry, &settings, change).map_err(Error::other);
     let restored_at = default_if_damaged(registry.record(RESTORED_AT)).map_err(Error::other)?;
-    let is_final = registry.finalization().map_err(Error::other)?.is_none_or(|release| release.finalized);
     let history = note(&|history| {
-        restored_at.into_iter().for_each(|at| history.note_restore(at));
-        history.was_finalized |= is_final;
+        if let Some(at) = restored_at {
+            history.note_restore(at);
+        }
         history.notice(&plan, now());
         history.begin(now());
     })?;
@@ -222,9 +222,7 @@ pub fn back_up(
         waiting.check()
     };
     let bucket = bucket(&settings).map(|bucket| bucket.on_wait(on_wait));
-    // Release 0.5 cannot restore a reused part, so only an owner who sets intervals gets any before the finalization.
-    let may_reuse = history.was_finalized || !plan.intervals.is_empty();
-    let reuse = (may_reuse && matches!(cause, Cause::Schedule)).then_some((&history, &plan));
+    let reuse = matches!(cause, Cause::Schedule).then_some((&history, &plan));
     let made = bucket.and_then(|bucket| Ok((write(&bucket, reuse)?, bucket)));
     note(&|history| {
         history.end(made.as_ref().map(|((summary, times, _), _)| (summary, times)).map_err(Error::to_string));

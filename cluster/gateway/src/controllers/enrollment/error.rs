@@ -60,7 +60,7 @@ pub enum AttemptError {
     OtherPlace(String),
     #[error("this cluster has no owner who admits its nodes, so a plain invite is enough")]
     NoOwner,
-    /// A member, or the enrolling machine, runs neither a finalized release nor a newer one.
+    /// The enrolling machine runs an older release than the one that the cluster has finalized.
     #[error("{0}")]
     NotFinalized(String),
     #[error("the owner did not sign this invite for this cluster, or it does not belong to this token")]

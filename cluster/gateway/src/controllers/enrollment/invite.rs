@@ -6,7 +6,6 @@ use std::net::Ipv4Addr;
 use orama_policy::ClusterSecret;
 use orama_protocol::enroll::Admission;
 use orama_protocol::invite::{InviteTerms, SealedRecovery, SignedInviteRequest};
-use orama_protocol::statement::ClusterStatements;
 use orama_protocol::{Redacted, node_id};
 use orama_wallet::invite::{InviteSignature, SignedInvite};
 use orama_wallet::owner::Owner;
@@ -21,7 +20,6 @@ use super::waiting::HeldAddress;
 use crate::authority::Authority;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
-use crate::controllers::statements::call::CallFailed;
 use crate::registry::invite::Unusable;
 use crate::registry::{Node, Role, StoredInvite};
 use crate::token;
@@ -37,15 +35,8 @@ pub(super) struct Invited {
 
 impl Enrollment {
     /// Reserves a node id that is unused or that a checkpoint has freed, as a dismissal voids every invite for its id. Blocks.
-    pub fn invite_terms(
-        &self,
-        nodes: &ClusterStatements,
-        certificate: String,
-    ) -> Result<InviteTerms, AttemptError> {
+    pub fn invite_terms(&self, certificate: String) -> Result<InviteTerms, AttemptError> {
         let (cluster, owner) = self.owner()?;
-        if let Some(why) = obstacle(nodes, self.registry.was_ever_finalized()?) {
-            return Err(AttemptError::NotFinalized(why));
-        }
         let (own, members) = (self.mesh.as_ref().ok_or(AttemptError::NoMesh)?.show()?, self.members()?);
         let address = self.free_address(&own, &members, Reuse::Never, None)?;
         let node_id = node_id(address.address);
@@ -174,52 +165,5 @@ impl Enrollment {
         let bytes: Zeroizing<[u8; 32]> = Zeroizing::new(hash.finalize().into());
         SecretKey::from_bytes(&bytes)
             .map_err(|error| SqlError::Failed(format!("cannot derive the countersigning key: {error}")))
-    }
-}
-
-/// Why some node might reject an invited one, as releases from before finalizing do.
-pub fn obstacle(state: &ClusterStatements, was_ever_finalized: bool) -> Option<String> {
-    // The released `ClusterStatements` has only a text for a node whose release predates statements.
-    let too_old = CallFailed::TooOld.to_string();
-    let silent = state.silent.iter().find(|(_, why)| !was_ever_finalized || **why == too_old);
-    if let Some((id, why)) = silent {
-        return Some(format!("{id}: {why}"));
-    }
-    // A new cluster need not wait until the gateway has recorded that it is finalized.
-    let mut nodes = state.nodes.iter().filter(|_| !was_ever_finalized);
-    let (id, _) =
-        nodes.find(|(_, node)| node.release.as_ref().is_none_or(|release| release.can_roll_back))?;
-    Some(format!("{id} may still roll back; run `orama release finalize`"))
-}
-
-#[cfg(test)]
-mod tests {
-    use orama_protocol::finalize::NodeRelease;
-    use orama_protocol::statement::NodeStatements;
-
-    use super::*;
-
-    #[test]
-    fn invites_wait_until_no_node_can_run_a_release_that_rejects_them() {
-        for (can_roll_back, silent, was_ever_finalized, is_blocked) in [
-            (false, None, false, false),
-            (true, None, false, true),
-            (false, Some(CallFailed::Unreachable), false, true),
-            // During the soak period of a later release, and while a node is down.
-            (true, Some(CallFailed::Unreachable), true, false),
-            (false, Some(CallFailed::TooOld), true, true),
-        ] {
-            let release = Some(NodeRelease { can_roll_back, ..NodeRelease::default() });
-            let state = ClusterStatements {
-                cluster: String::new(),
-                owner: None,
-                statements: vec![],
-                nodes: [("a".into(), NodeStatements { release, ..NodeStatements::default() })].into(),
-                silent: silent.iter().map(|why| ("b".into(), why.to_string())).collect(),
-                finalization: None,
-            };
-            let found = obstacle(&state, was_ever_finalized);
-            assert_eq!(found.is_some(), is_blocked, "{can_roll_back} {silent:?} {was_ever_finalized}");
-        }
     }
 }

@@ -40,16 +40,12 @@ impl<T: Default> Held<T> {
 }
 
 impl Enrollment {
-    pub async fn enroll(self: Arc<Self>, request: Request) -> Result<Enrolled, AttemptError> {
-        self.enroll_until(request, None, None, Instant::now() + ATTEMPT_LIMIT).await
-    }
-
     /// Requests with one invite run one at a time. So any reservation that a request finds is that of a dead attempt.
     pub(crate) async fn lock_invite(&self, invite: &str) -> OwnedMutexGuard<()> {
         self.invites.hold(invite).lock_owned().await
     }
 
-    pub(crate) async fn enroll_until(
+    pub(crate) async fn enroll(
         self: Arc<Self>,
         request: Request,
         escrow: Option<RecoveryEscrow>,

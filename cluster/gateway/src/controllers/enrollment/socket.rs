@@ -65,12 +65,8 @@ struct Registered {
     _connected: Arc<()>,
 }
 
-pub async fn serve(enrollment: Arc<Enrollment>, peer: SocketAddr, session: Session, messages: MessageStream) {
-    serve_machine(enrollment, (peer, String::new()), session, messages).await;
-}
-
 /// `credential` is the digest of the socket's bearer token.
-pub(crate) async fn serve_machine(
+pub async fn serve(
     enrollment: Arc<Enrollment>,
     (peer, credential): (SocketAddr, String),
     session: Session,

@@ -42,8 +42,7 @@ pub struct Forwarders {
 
 impl Forwarders {
     /// `CALLER through WORKER through FOLLOWER`, as far as the connection was forwarded. Each address is the word of the
-    /// one after it. It is asked for afterwards, because an older gateway would not understand a header in front of the
-    /// connection.
+    /// one after it. The leader asks for it afterwards, since a forwarded connection has no header.
     pub async fn origin(&self, peer: SocketAddr) -> String {
         let last = peer.ip();
         // This gateway held the request before it became the leader.

@@ -13,8 +13,6 @@ pub const SETTLED: Duration = Duration::from_secs(15);
 pub const LOCKED: Duration = Duration::from_secs(5);
 /// The same while somebody waits for what it does next.
 pub const AWAITED: Duration = Duration::from_secs(2);
-/// An agent that does not know lists of peers may be updated to one that does.
-pub const UNKNOWN_ROUTE: Duration = Duration::from_secs(600);
 /// Pause after the first failure in a row, doubled for each further one; each is up to a quarter shorter.
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_LONGEST: Duration = Duration::from_secs(64);
@@ -28,8 +26,6 @@ pub enum Outcome {
     Told,
     /// Its volume is not open yet, and it takes no list.
     Locked,
-    /// The agent is older than lists of peers.
-    UnknownRoute,
     Failed(String),
 }
 
@@ -39,7 +35,6 @@ struct Entry {
     /// Visits in a row that did not end settled.
     tries: u32,
     failing: bool,
-    unknown_route: bool,
     confirmed: bool,
     /// When it last took a list. None after a failure or a reboot, when anybody may have sent it one.
     told: Option<Instant>,
@@ -52,7 +47,7 @@ pub struct Book {
 }
 
 impl Book {
-    /// Takes the present cluster over. A change is told at once, except to who fails or would not understand.
+    /// Takes the present cluster over. A change is told at once, except to who fails.
     pub fn plan<'a>(&mut self, revision: u64, nodes: impl Iterator<Item = (&'a str, bool)>, now: Instant) {
         let mut before = std::mem::take(&mut self.entries);
         let changed = std::mem::replace(&mut self.revision, revision) != revision;
@@ -62,7 +57,6 @@ impl Book {
                 due: if confirmed { now } else { now + SETTLED },
                 tries: 0,
                 failing: false,
-                unknown_route: false,
                 confirmed,
                 told: None,
             };
@@ -70,7 +64,7 @@ impl Book {
             if entry.confirmed != confirmed {
                 entry = fresh();
             }
-            if changed && confirmed && !entry.failing && !entry.unknown_route {
+            if changed && confirmed && !entry.failing {
                 (entry.due, entry.tries) = (now, 0);
             }
             self.entries.insert(node_id.to_owned(), entry);
@@ -91,12 +85,11 @@ impl Book {
         self.entries.values().map(|entry| entry.due).min()
     }
 
-    /// True when it is news, for the log: the first failure, the first unknown route, the first success after either.
+    /// True when it is news, for the log: the first failure, and the first success after it.
     pub fn record(&mut self, node_id: &str, outcome: &Outcome, now: Instant) -> bool {
         let Some(entry) = self.entries.get_mut(node_id) else { return false };
-        let before = (entry.failing, entry.unknown_route);
+        let was_failing = entry.failing;
         entry.failing = matches!(outcome, Outcome::Failed(_));
-        entry.unknown_route = *outcome == Outcome::UnknownRoute;
         entry.tries = if *outcome == Outcome::Settled { 0 } else { entry.tries.saturating_add(1) };
         if *outcome != Outcome::Settled {
             entry.told = (*outcome == Outcome::Told).then_some(now);
@@ -105,17 +98,15 @@ impl Book {
             + match outcome {
                 Outcome::Settled => SETTLED,
                 Outcome::Locked => LOCKED,
-                Outcome::UnknownRoute => UNKNOWN_ROUTE,
                 Outcome::Told | Outcome::Failed(_) => pause(node_id, entry.tries),
             };
-        before != (entry.failing, entry.unknown_route)
+        was_failing != entry.failing
     }
 
     /// Somebody waits for this node: looks at it again soon, unless it fails anyway.
     pub fn hurry(&mut self, node_id: &str, now: Instant) {
         if let Some(entry) = self.entries.get_mut(node_id)
             && !entry.failing
-            && !entry.unknown_route
         {
             entry.due = entry.due.min(now + AWAITED);
         }
@@ -186,17 +177,6 @@ mod tests {
         assert!(book.record(NODE, &Outcome::Settled, start), "that it is back is news");
         book.hurry(NODE, start);
         assert_eq!(book.due(start + AWAITED), [NODE]);
-    }
-
-    #[test]
-    fn an_old_agent_is_left_alone_and_named_once() {
-        let (mut book, start) = (Book::default(), Instant::now());
-        book.plan(1, [(NODE, true)].into_iter(), start);
-        assert!(book.record(NODE, &Outcome::UnknownRoute, start));
-        book.plan(2, [(NODE, true)].into_iter(), start);
-        book.hurry(NODE, start);
-        assert!(book.due(start + UNKNOWN_ROUTE / 2).is_empty());
-        assert!(!book.record(NODE, &Outcome::UnknownRoute, start));
     }
 
     #[test]

@@ -66,15 +66,6 @@ pub(super) fn waiting(node: &Node, cluster: &Cluster, visits: &BTreeMap<String, 
         Some(Seen::Silent(_) | Seen::Shown { custody: None, .. }) if had_another_committee(other) => None,
         None => Some("has not been contacted yet".to_owned()),
         Some(Seen::Silent(why)) => Some(why.clone()),
-        Some(Seen::Old) => match cluster.last.get(&other.node_id) {
-            Some((_, custody)) => {
-                names(custody).then(|| "its agent is too old to move its shares".to_owned())
-            }
-            // It was never told of guardians among the nodes, but its first shares are with hosts.
-            None => (node.role == Role::Peer).then(|| {
-                "its agent is too old to report its guardians, which may include this host".to_owned()
-            }),
-        },
         Some(Seen::Shown { revision, .. }) if *revision < leaving.revision => {
             Some("does not know of the leave yet".to_owned())
         }
@@ -293,11 +284,9 @@ mod tests {
     fn only_a_node_that_knows_of_the_leave_and_names_others_lets_it_go() {
         assert_eq!(reasons(Some(shown(7, &[3, 4, 5])), &[2]), [""; 0]);
         assert_eq!(reasons(Some(shown(9, &[])), &[2]), [""; 0]);
-        assert_eq!(reasons(Some(Seen::Old), &[4, 5]), [""; 0]);
         for (seen, expected) in [
             (None, "has not been contacted yet"),
             (Some(Seen::Silent("unreachable".into())), "unreachable"),
-            (Some(Seen::Old), "its agent is too old to move its shares"),
             (Some(shown(6, &[3, 4, 5])), "does not know of the leave yet"),
             (Some(Seen::Shown { revision: 7, custody: None }), "does not report its guardians"),
             (Some(shown(7, &[2, 4, 5])), "moves its shares: storing"),
@@ -382,8 +371,6 @@ mod tests {
         assert_eq!(reasons_of(&cluster, &moving), ["node-10.0.0.3: moves its shares: reading-back"]);
         let settled = seen(shown(7, &[3, 4, 5]));
         assert_eq!(reasons_of(&cluster, &settled), [""; 0]);
-        let old = "node-10.0.0.3: its agent is too old to report its guardians, which may include this host";
-        assert_eq!(reasons_of(&cluster, &seen(Seen::Old)), [old]);
         cluster.enrolling = true;
         assert_eq!(reasons_of(&cluster, &settled).len(), 1);
         cluster.enrolling = false;

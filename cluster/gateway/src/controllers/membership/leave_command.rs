@@ -31,8 +31,8 @@ enum Delivery {
 }
 
 impl Membership {
-    /// Returns why the node must stay, if it has gained data since the leave's last check. A node whose agent knows of
-    /// no leave, or cannot do it, is stopped.
+    /// Returns why the node must stay, if it has gained data since the leave's last check. A node that refuses to
+    /// leave for another reason is stopped.
     pub(super) async fn command_leave(
         self: &Arc<Self>,
         agents: &Agents,

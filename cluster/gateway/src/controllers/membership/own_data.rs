@@ -30,9 +30,9 @@ impl std::fmt::Display for Loss {
     }
 }
 
-/// A node says nothing of its data while its volume is closed, and one of an earlier release lists only its services.
+/// A node says nothing of its data while its volume is closed.
 pub(super) fn knows_its_data(own: &Status) -> bool {
-    !own.is_locked() && (own.own_data.is_some() || own.phase == NodePhase::Running)
+    !own.is_locked() && own.own_data.is_some()
 }
 
 /// Returns a loss if none of the `others` can name the services whose data a locked or unreachable node may have.
@@ -72,14 +72,7 @@ pub(super) fn lost_with(node_id: &str, own: &Status) -> Option<Loss> {
         let next = format!("run `orama service move {name} --to NODE --yes`, or force it and lose the data");
         return Some(Loss { what: what(&name), next });
     }
-    let name = match &own.own_data {
-        Some(services) => services.iter().find(|(_, data)| data.has_copy)?.0,
-        // An older agent reports only the services that it runs.
-        None => own.services.iter().find_map(|(name, service)| {
-            let is_files = service.backup.as_ref()?.format == FILES_FORMAT;
-            (is_files && service.voters.is_empty()).then_some(name)
-        })?,
-    };
+    let (name, _) = own.own_data.as_ref()?.iter().find(|(_, data)| data.has_copy)?;
     Some(Loss {
         what: what(&printable(name)),
         next: "move it or give it up as in docs/operate/own-data.md, or force it and lose the data".into(),

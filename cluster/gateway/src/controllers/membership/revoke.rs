@@ -120,7 +120,6 @@ async fn drop_at(
     }
     Err(Problem::Refusing(match outcome {
         _ if status.is_locked() => "it is locked; unlock it".into(),
-        Outcome::UnknownRoute => "its agent takes no peer lists; update or remove it".into(),
         Outcome::Failed(why) => why,
         Outcome::Told | Outcome::Settled | Outcome::Locked => {
             "it accepted the list and still reports the peer; read its log, or revoke it too".into()

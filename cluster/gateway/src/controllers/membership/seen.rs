@@ -10,12 +10,7 @@ use crate::node::Node;
 /// What the last visit of a node showed.
 #[derive(Clone, Debug)]
 pub enum Seen {
-    Shown {
-        revision: u64,
-        custody: Option<CustodyStatus>,
-    },
-    /// It answers, but its agent is older than lists of peers.
-    Old,
+    Shown { revision: u64, custody: Option<CustodyStatus> },
     Silent(String),
 }
 

@@ -29,8 +29,6 @@ pub enum Unproven {
     NoCopy,
     #[error("says that this recovery file is not its current one")]
     Refused,
-    #[error("runs a release that cannot verify a recovery file")]
-    Old,
     #[error("is locked or unreachable")]
     Down,
 }
@@ -41,7 +39,6 @@ impl Unproven {
             Self::NoCopy | Self::Refused => {
                 "run `orama node export-recovery` on the machine that has its file".into()
             }
-            Self::Old => format!("update it first with `orama node update {node_id} --now`"),
             Self::Down => {
                 format!("bring it back; if it is permanently lost, run `orama node leave {node_id} --force`")
             }
@@ -55,7 +52,6 @@ pub async fn prove(agents: &Agents, node: &Node, copy: &RecoveryCopy) -> Result<
     match agents.ask(node, ask, Some(PROOF_LIMIT)).await.map(|reply| reply.status) {
         Ok(StatusCode::OK) => Ok(()),
         Ok(StatusCode::CONFLICT) => Err(Unproven::Refused),
-        Ok(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => Err(Unproven::Old),
         Ok(_) | Err(_) => Err(Unproven::Down),
     }
 }
@@ -111,8 +107,7 @@ impl Membership {
     }
 
     /// Delivers the copies to visited nodes whose keys should return to the wallet. This covers forced
-    /// removals, nodes that have rebooted since a leave began, and clusters that shrank under an earlier
-    /// release.
+    /// removals, and nodes that have rebooted since a leave began.
     pub(super) async fn return_keys(
         &self,
         agents: &Agents,

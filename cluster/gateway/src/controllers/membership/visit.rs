@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use orama_config::settings::Document;
 use orama_protocol::agent::Status;
-use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList, REVISION_SKEW_SECONDS};
+use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList};
 use orama_protocol::roles::Roles;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, Body as _};
 use orama_protocol::states::NodePhase;
@@ -19,7 +18,6 @@ use super::whereabouts::Whereabouts;
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::sql::default_if_damaged;
 use crate::clients::status;
-use crate::clock::now;
 use crate::controllers::statements::call;
 use crate::node::Node;
 use crate::registry::{Blocking as _, Registry};
@@ -60,14 +58,7 @@ pub async fn visit(
             {
                 return (Outcome::Failed(format!("cannot send the settings: {why}")), Some(status));
             }
-            let is_forged =
-                status.peers_revision > list.revision.max(now().unsigned_abs() + REVISION_SKEW_SECONDS);
-            match send(agents, node, &list).await {
-                Ok(reply) if reply.status == StatusCode::CONFLICT && is_forged => {
-                    outbid(agents, node, &list, status.peers_revision).await
-                }
-                sent => outcome(sent),
-            }
+            tell(agents, node, &list).await
         }
         Err(error) => Outcome::Failed(error.to_string()),
     };
@@ -77,7 +68,7 @@ pub async fn visit(
 /// Prepares a node for a list that a command sends between visits, which may be its first. A failure does not hold
 /// back that list, since it shuts out a removed node.
 pub(super) async fn prepare(registry: &Arc<Registry>, agents: &Agents, node: &Node, visits: &Visits) {
-    if matches!(visits.of(&node.node_id), Some(Seen::Shown { revision: 1.., .. } | Seen::Old)) {
+    if matches!(visits.of(&node.node_id), Some(Seen::Shown { revision: 1.., .. })) {
         return;
     }
     let sent = tokio::time::timeout(PREPARE_LIMIT, send_statements(registry, agents, node)).await;
@@ -110,7 +101,7 @@ async fn send_statements(registry: &Arc<Registry>, agents: &Agents, node: &Node)
     Ok(())
 }
 
-/// Best effort: an older agent does not know the route, and the next visit looks again.
+/// Best effort: the next visit looks again.
 async fn redirect(agents: &Agents, node: &Node, endpoints: Vec<PeerEndpoint>) {
     if endpoints.is_empty() {
         return;
@@ -132,7 +123,8 @@ pub async fn tell(agents: &Agents, node: &Node, list: &PeerList) -> Outcome {
     outcome(send(agents, node, list).await)
 }
 
-/// Older agents obey a forged revision. Only this node is sent a higher one, so that a liar affects no other.
+/// A forged revision near a node's own time makes it refuse or skip the list. Only this node is sent a higher one, so
+/// that a liar affects no other.
 pub async fn outbid(agents: &Agents, node: &Node, list: &PeerList, forged: u64) -> Outcome {
     let Some(above) = forged.checked_add(1) else {
         return Outcome::Failed("it reports an impossible peer list revision; revoke it".into());
@@ -147,9 +139,6 @@ pub async fn send(agents: &Agents, node: &Node, list: &PeerList) -> Result<Reply
 pub fn outcome(sent: Result<Reply, AskError>) -> Outcome {
     match sent {
         Ok(reply) if reply.status.is_success() => Outcome::Told,
-        Ok(reply) if matches!(reply.status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED) => {
-            Outcome::UnknownRoute
-        }
         Ok(reply) => {
             let reason: String = String::from_utf8_lossy(&reply.body).chars().take(200).collect();
             Outcome::Failed(format!("the list was refused with {}: {reason:?}", reply.status))

@@ -20,7 +20,7 @@ impl Whereabouts {
             let written = format!("{}:{}", node.public_ip, node.wg_port);
             let peer = own.peers.iter().find(|peer| peer.public_key == node.public_key);
             let called = peer.and_then(|peer| peer.endpoint.clone());
-            let reached = matches!(visits.get(&node.node_id), Some(Seen::Shown { .. } | Seen::Old));
+            let reached = matches!(visits.get(&node.node_id), Some(Seen::Shown { .. }));
             let called = match node.role {
                 Role::Agent => called.filter(|_| reached)?,
                 Role::Peer => called.unwrap_or_else(|| written.clone()),
@@ -76,7 +76,7 @@ mod tests {
             node("own", Role::Peer),
         ];
         let visits = BTreeMap::from([
-            ("moved".to_owned(), Seen::Old),
+            ("moved".to_owned(), Seen::Shown { revision: 1, custody: None }),
             ("dead".to_owned(), Seen::Silent("no answer".into())),
         ]);
         let places = Whereabouts::new(&own, &nodes, &visits);

@@ -7,10 +7,12 @@ use std::ops::Range;
 
 use sha2::{Digest as _, Sha256};
 
+use crate::clock::pause_seconds;
 use crate::registry::sites::Attempts;
 
 /// The pause after a failed order doubles from the first of these to the second.
-const PAUSES_SECONDS: [i64; 2] = [300, 12 * 3600];
+const FIRST_PAUSE_SECONDS: i64 = 300;
+const LONGEST_PAUSE_SECONDS: i64 = 12 * 3600;
 /// With those pauses a failing name is ordered at most six times in three hours.
 const NAMES_MAX: usize = 50;
 const NAMES_WITHIN_SECONDS: i64 = 3 * 3600;
@@ -51,7 +53,7 @@ pub fn renew_at(certificate: &[u8], valid: &Range<i64>, window: Option<&Range<i6
 
 /// Returns when the next order is due. A time that lies ahead, as after a step of the clock, counts as now.
 pub fn retry_at(attempts: &Attempts, now: i64) -> i64 {
-    let pause = (PAUSES_SECONDS[0] << attempts.count.saturating_sub(1).min(10)).min(PAUSES_SECONDS[1]);
+    let pause = pause_seconds(FIRST_PAUSE_SECONDS, LONGEST_PAUSE_SECONDS, attempts.count.saturating_sub(1));
     if attempts.at > now + pause { now } else { attempts.at + pause }
 }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::agent::Status;
 use orama_protocol::gateway::{RolloutRelease, RolloutReport};
 use orama_protocol::states::{CustodyState, Keeper, NodePhase};
-use orama_protocol::update::{Release, UpdateState, UpdateStatus, minimum_age_hours};
+use orama_protocol::update::{Release, UpdateState, UpdateStatus};
 use orama_protocol::window::Window;
 
 use super::health::Health;
@@ -129,8 +129,6 @@ impl Sights {
     pub fn see_status(&mut self, node_id: &str, status: Option<&Status>, now: i64) -> bool {
         let sight = status.and_then(|status| {
             let update = status.os_update.clone()?;
-            // An agent of release 0.4 names the age only in its reason.
-            let age_in_reason = || update.why.as_deref().and_then(minimum_age_hours);
             Some(Sight {
                 at: now,
                 version: status.version.clone(),
@@ -138,7 +136,7 @@ impl Sights {
                 healthy: status.healthy,
                 uptime: i64::try_from(status.uptime_seconds).unwrap_or(i64::MAX),
                 custody: status.custody.as_ref().map(|it| (it.keeper.clone(), it.state.clone())),
-                minimum_age_hours: status.minimum_age_hours.or_else(age_in_reason),
+                minimum_age_hours: status.minimum_age_hours,
                 update,
                 since: now,
             })

@@ -22,9 +22,6 @@ pub enum CallFailed {
     Unreachable,
     #[error("locked or starting")]
     Locked,
-    /// The agent does not know the route.
-    #[error("its release is too old for this; update it")]
-    TooOld,
     #[error("{0}")]
     Other(String),
 }
@@ -50,7 +47,6 @@ pub async fn call(agents: &Agents, node: &Node, ask: Ask<'_>) -> Result<Bytes, C
     let reply = agents.ask(node, ask, Some(ANSWER_LIMIT)).await.map_err(|_| CallFailed::Unreachable)?;
     match reply.status {
         StatusCode::OK => Ok(reply.body),
-        StatusCode::NOT_FOUND => Err(CallFailed::TooOld),
         StatusCode::SERVICE_UNAVAILABLE => Err(CallFailed::Locked),
         status => Err(CallFailed::Other(match serde_json::from_slice::<ErrorBody>(&reply.body) {
             Ok(body) => body.error.chars().take(REASON_CHARS).collect(),

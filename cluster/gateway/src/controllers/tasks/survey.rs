@@ -38,16 +38,14 @@ pub struct Survey {
     pub versions: BTreeMap<String, Vec<Version>>,
 }
 
-/// Returns `None` for a node that is silent or locked. An older release has no tasks.
+/// Returns `None` for a node that is silent or locked.
 async fn ask(agents: &Agents, node: &Node) -> Option<NodeTasks> {
     let reply = agents.ask(node, Ask::Get(AGENT_TASKS_PATH), Some(ANSWER_LIMIT)).await.ok()?;
-    match reply.status {
-        StatusCode::NOT_FOUND => Some(NodeTasks::default()),
-        StatusCode::OK => serde_json::from_slice(&reply.body)
-            .ok()
-            .filter(|it: &NodeTasks| it.ticket.len() <= TICKET_LIMIT_BYTES),
-        _ => None,
+    if reply.status != StatusCode::OK {
+        return None;
     }
+    let tasks: NodeTasks = serde_json::from_slice(&reply.body).ok()?;
+    (tasks.ticket.len() <= TICKET_LIMIT_BYTES).then_some(tasks)
 }
 
 impl Survey {

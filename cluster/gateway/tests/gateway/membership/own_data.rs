@@ -47,7 +47,6 @@ async fn a_node_with_data_that_no_other_has_is_not_erased() {
         "backup": { "format": "files", "port": 0 } });
     for (reported, why) in [
         (json!({ "own_data": { "db": { "has_copy": true } } }), "has data of db that no other node has"),
-        (json!({ "services": { "older": service } }), "has data of older that no other node has"),
         (json!({ "named_alarms": [{ "name": "fork-rqlite", "text": "forked" }] }), "has writes to rqlite"),
     ] {
         members[0].reports(reported);

@@ -26,7 +26,7 @@ async fn alarm(gateway: &Gateway) -> Option<String> {
 }
 
 #[actix_web::test]
-async fn an_older_agent_with_a_forged_revision_drops_a_revoked_node_and_takes_later_lists() {
+async fn a_node_with_a_forged_revision_drops_a_revoked_node_and_takes_later_lists() {
     let (mut gateway, members) = cluster(&[5, 6, 7]).await;
     gateway.run().await;
     let revision = told(&gateway, &members[1]).await.revision;
@@ -51,7 +51,7 @@ async fn an_older_agent_with_a_forged_revision_drops_a_revoked_node_and_takes_la
 #[actix_web::test]
 async fn a_revocation_fails_while_a_reachable_node_keeps_the_peer_and_names_unreachable_ones() {
     let (mut gateway, members) = cluster(&[5, 6, 7, 8]).await;
-    members[0].is_old(true);
+    members[0].refuses_lists(true);
     members[1].stop().await;
     for member in &members[..3] {
         member.has_peer(gateway.overlay(8), &public_key(8));
@@ -62,7 +62,7 @@ async fn a_revocation_fails_while_a_reachable_node_keeps_the_peer_and_names_unre
     assert!(status == 409 && names(5) && names(6) && !names(7), "{status} {body}");
     assert_eq!(members[2].peers(), 0);
 
-    members[0].is_old(false);
+    members[0].refuses_lists(false);
     let (status, body) = revoke(&gateway, 8).await;
     assert_eq!((status, &body["status"], members[0].peers()), (200, &json!("revoked"), 0), "{body}");
     let unreachable = body["unreachable"].as_array().unwrap();

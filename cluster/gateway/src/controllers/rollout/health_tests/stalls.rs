@@ -73,12 +73,10 @@ fn a_slow_rollout_raises_no_alarm_but_the_node_that_it_leaves_behind_does() {
 
 #[test]
 fn a_configured_wait_postpones_the_alarm() {
-    let young = idle("2", "2 is not 48 hours old yet by this node's clock ([update] minimum_age_hours)");
     let at_night = json!({ "state": "ready", "target": release("2"), "window": "22:00-23:30" });
     for (rules, update, hours) in [
         ("minimum_age_hours = 24", ready("2"), 26),
         ("window = \"10:00-14:00\"", ready("2"), 12),
-        ("", young, 50),
         ("", at_night.clone(), 47),
         ("window = \"10:00-14:00\"", at_night, 15 * 24),
     ] {
