@@ -1,4 +1,5 @@
 //! Typed reads and writes of everything the gateway stores, and the schema. Owns the SQL; `clients::sql` only runs it.
+//! Each file with SQL is one [`subject`], and a controller can call only the subjects that it was granted.
 //! All calls block: async code reaches them through `Blocking`.
 
 mod admissions;
@@ -29,6 +30,7 @@ mod previous_release;
 mod records;
 mod recovery_copies;
 mod request;
+mod restored;
 mod retrying;
 mod revocations;
 mod roles;
@@ -39,6 +41,7 @@ mod sealing_key;
 mod signed_invites;
 pub(crate) mod sites;
 mod statements;
+pub(crate) mod subject;
 pub mod tasks;
 mod updates;
 
@@ -65,18 +68,22 @@ pub use roles::may_run;
 pub use rotation::{Handover, Rotated};
 pub use seal::Seal;
 pub use signed_invites::StoredInvite;
+pub(crate) use subject::{Has, grant};
 pub use updates::{Lease, Outcome, Rollout};
 
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::clients::sql::{Sql, SqlError, Statement, Value};
 pub use crate::node::{Node, Role};
 
-pub struct Registry {
+/// A handle to the store. It has the methods of the subjects that `Tables` [`Has`], which by default are all.
+pub struct Registry<Tables = subject::All> {
     sql: Arc<dyn Sql>,
     /// Where others than gateways have a copy of the store.
     seal: Option<Arc<Seal>>,
     deciding: Arc<Mutex<()>>,
+    tables: PhantomData<fn() -> Tables>,
 }
 
 impl Registry {
@@ -90,7 +97,24 @@ impl Registry {
 
     /// For a store that is, or will be, migrated through another handle.
     pub(crate) fn migrated(sql: Box<dyn Sql>) -> Self {
-        Self { sql: sql.into(), seal: None, deciding: Arc::default() }
+        Self { sql: sql.into(), seal: None, deciding: Arc::default(), tables: PhantomData }
+    }
+
+    /// Returns a handle to the same store for a controller, which gets only its own tables.
+    pub(crate) fn limited<Tables>(&self) -> Arc<Registry<Tables>> {
+        Arc::new(self.over(Arc::clone(&self.sql)))
+    }
+}
+
+impl<Tables> Registry<Tables> {
+    /// For a subject that builds on another. It is private, so that no controller can widen its handle.
+    fn all(&self) -> Registry {
+        self.over(Arc::clone(&self.sql))
+    }
+
+    /// Returns a handle with this one's seal and lock, whose calls go to `sql`.
+    fn over<Other>(&self, sql: Arc<dyn Sql>) -> Registry<Other> {
+        Registry { sql, seal: self.seal.clone(), deciding: Arc::clone(&self.deciding), tables: PhantomData }
     }
 
     /// Held from the checks of a statement, rotation or removal until its write, as each may exclude another and an
@@ -121,6 +145,19 @@ impl Registry {
 
     fn query(&self, sql: &'static str, values: Vec<Value>) -> Result<Vec<Vec<Value>>, SqlError> {
         self.sql.query(&Statement { sql, values })
+    }
+
+    fn set(&self, name: &str, value: &str) -> Result<(), SqlError> {
+        self.execute(
+            "INSERT INTO settings (name, value) VALUES (?, ?)
+             ON CONFLICT (name) DO UPDATE SET value = excluded.value",
+            vec![name.into(), value.into()],
+        )?;
+        Ok(())
+    }
+
+    fn setting(&self, name: &'static str) -> Result<Option<String>, SqlError> {
+        self.all().record_text(name)
     }
 
     /// Reads every row with `read`, and fails at the first that it cannot read.

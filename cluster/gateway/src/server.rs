@@ -189,7 +189,7 @@ fn open_store(config: &Config) -> Result<Arc<dyn Sql>, StartError> {
 
 fn migrate(config: &Config, sql: Arc<dyn Sql>) -> Result<Registry, StartError> {
     let registry = Registry::new(Box::new(sql))?;
-    backup::take_in(&registry, config.data_folder())?;
+    backup::take_in(&registry.limited(), config.data_folder())?;
     seal(config, registry)
 }
 
@@ -316,7 +316,7 @@ async fn open_listeners(config: Config, inherited: Option<TcpListener>) -> Resul
     }
     if let Some((standby, _)) = site.fallback {
         let certificates = Arc::clone(&site.identity.certificates);
-        let refresh = move || standby.clone().run(registry.clone(), certificates.clone());
+        let refresh = move || standby.clone().run(registry.limited(), certificates.clone());
         running.loops.push(site.tasks.forever("standby", refresh));
     }
     tracing::info!(%address, sha256, certificate = %certificate.display(), "serving operators and nodes");

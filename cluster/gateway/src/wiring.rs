@@ -77,26 +77,35 @@ impl Wiring {
         let mesh = mesh.map(|client| Arc::new(client) as Arc<dyn MeshControl>);
         // These wake membership, alarms and the notifier.
         let [changed, recheck, raised]: [Wake; 3] = Default::default();
-        let store = || Arc::clone(&registry);
 
         let counters = Arc::new(Counters::default());
         let named_alarms = Arc::new(NamedAlarms::default());
         let degraded = standby.clone().filter(|standby| Arc::ptr_eq(&standby.copy, &registry));
         let journal = degraded.as_ref().map(|standby| standby.journal.clone());
-        let audit = Arc::new(AuditLog::new(store()).with_journal(journal));
-        let last_seen = Arc::new(LastSeen::new(store()));
-        let budget = Arc::new(Budget::new(store(), plane));
-        let statements = Arc::new(Statements::new(store(), plane, config.owner));
+        let audit = Arc::new(AuditLog::new(registry.limited()).with_journal(journal));
+        let last_seen = Arc::new(LastSeen::new(registry.limited()));
+        let budget = Arc::new(Budget::new(registry.limited(), plane));
+        let statements = Arc::new(Statements::new(registry.limited(), plane, config.owner));
         let certificate = identity.as_ref().map(|own| orama_protocol::hex(&own.sha256)).unwrap_or_default();
-        let rotations = Rotations::new(store(), plane, certificate, statements.clone(), named_alarms.clone());
-        let backups = Arc::new(Backups::new(store(), config.clone(), identity.clone(), changed.clone()));
-        let backup_jobs = BackupJobs::new(store(), config.clone(), backups.clone(), named_alarms.clone());
+        let rotations =
+            Rotations::new(registry.limited(), plane, certificate, statements.clone(), named_alarms.clone());
+        let backups =
+            Arc::new(Backups::new(registry.limited(), config.clone(), identity.clone(), changed.clone()));
+        let backup_jobs =
+            BackupJobs::new(registry.limited(), config.clone(), backups.clone(), named_alarms.clone());
         let rules = config.updates.clone();
-        let rollouts =
-            Rollouts::new(store(), rules, plane, own, budget.clone(), backups.clone(), audit.clone());
+        let rollouts = Rollouts::new(
+            registry.limited(),
+            rules,
+            plane,
+            own,
+            budget.clone(),
+            backups.clone(),
+            audit.clone(),
+        );
         let rollouts = Arc::new(rollouts.with_alarms(named_alarms.clone()));
         let alarms = Arc::new(Alarms::new(
-            store(),
+            registry.limited(),
             mesh.clone(),
             own,
             recheck.clone(),
@@ -104,7 +113,7 @@ impl Wiring {
             changed.clone(),
         ));
         let fleet = Fleet::new(
-            store(),
+            registry.limited(),
             alarms.clone(),
             rollouts.clone(),
             last_seen.clone(),
@@ -112,12 +121,25 @@ impl Wiring {
             changed.clone(),
         );
         let fleet = Arc::new(fleet.with_alarms(named_alarms.clone()).with_standby(degraded));
-        let notifier = Notifier::new(store(), fleet.clone(), counters.clone(), raised);
-        let enrollment =
-            Enrollment::new(store(), mesh.clone(), plane, overlay, connections.clone(), changed.clone());
-        let membership =
-            Membership::new(store(), mesh, plane, overlay, rollouts.clone(), last_seen, [changed, recheck]);
-        let service_tasks = Arc::new(tasks::Tasks::new(store(), named_alarms.clone(), own));
+        let notifier = Notifier::new(registry.limited(), fleet.clone(), counters.clone(), raised);
+        let enrollment = Enrollment::new(
+            registry.limited(),
+            mesh.clone(),
+            plane,
+            overlay,
+            connections.clone(),
+            changed.clone(),
+        );
+        let membership = Membership::new(
+            registry.limited(),
+            mesh,
+            plane,
+            overlay,
+            rollouts.clone(),
+            last_seen,
+            [changed, recheck],
+        );
+        let service_tasks = Arc::new(tasks::Tasks::new(registry.limited(), named_alarms.clone(), own));
         Self {
             config,
             registry,
@@ -179,7 +201,7 @@ impl Wiring {
     }
 
     fn operators(&self, identity: &Arc<Identity>) -> Operators {
-        Operators::new(self.registry.clone(), self.config.owner, identity.clone(), self.connections.clone())
+        Operators::new(self.registry.limited(), self.config.owner, identity.clone(), self.connections.clone())
     }
 
     /// Starts the background loops. Only the gateway that leads a cluster runs them.

@@ -40,7 +40,7 @@ pub async fn restore(
     let dump: Dump = request::json(&body)?;
     let once = Once::of(&request, &body).await?;
     let restore = move |backups: &Backups| {
-        let conflict = match backups.restore(&once.registry, &dump) {
+        let conflict = match backups.restore(&once.registry.limited(), &dump) {
             Ok(()) => return Ok(()),
             Err(RestoreError::Store(SqlError::Failed(why) | SqlError::Constraint(why))) => {
                 format!("cannot restore: {why}")

@@ -21,6 +21,6 @@ pub async fn signed(
     identity: web::Data<Identity>,
 ) -> Result<HttpResponse, ApiError> {
     let certificate = identity.sha256;
-    let texts = registry.store(move |registry| signed_texts(registry, certificate)).await?;
+    let texts = registry.store(move |registry| signed_texts(&registry.limited(), certificate)).await?;
     Ok(HttpResponse::Ok().json(SuccessionTerms::from(SignedTexts { texts })))
 }

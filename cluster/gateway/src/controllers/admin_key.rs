@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::clients::sql::SqlError;
 use crate::data_folder::{self, FileError};
-use crate::registry::Registry;
+use crate::registry::{Has, Registry, subject};
 use crate::token;
 
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +19,7 @@ pub enum AdminKeyError {
 
 /// Makes the key when there is none, unless `first` has it; tells where it was written.
 pub fn ensure(
-    registry: &Registry,
+    registry: &Registry<impl Has<subject::Operators>>,
     folder: &Path,
     first: Option<&Path>,
 ) -> Result<Option<PathBuf>, AdminKeyError> {
@@ -32,7 +32,10 @@ pub fn ensure(
 }
 
 /// Replaces the key; the old one stops working at once, also in a gateway that runs.
-pub fn rotate(registry: &Registry, folder: &Path) -> Result<PathBuf, AdminKeyError> {
+pub fn rotate(
+    registry: &Registry<impl Has<subject::Operators>>,
+    folder: &Path,
+) -> Result<PathBuf, AdminKeyError> {
     let key = token::generate()?;
     let path = folder.join(data_folder::ADMIN_KEY);
     // The file first: a crash in between leaves a file that does not work, not a key that nobody knows.

@@ -17,12 +17,14 @@ use crate::clients::guardians::{self, GuardianError, Guardians};
 use crate::clients::mesh::{MeshControl, MeshError};
 use crate::clients::sql::SqlError;
 use crate::registry::prefetch::ReadSet;
-use crate::registry::{Blocking as _, Custodies, Leave, Node, Owners, Registry, Revocation};
+use crate::registry::{Blocking as _, Custodies, Leave, Node, Owners, Registry, Revocation, grant};
 
 mod board;
 mod revoke;
 
 pub use board::OwnerProblem;
+
+grant!(Tables: Admissions, Membership, Nodes, Revocations, Rotation);
 
 /// How often the guardians are asked: an operator must hear of a hold of ten minutes while it lasts.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -67,7 +69,7 @@ struct Known {
 }
 
 impl Known {
-    fn read(registry: &Registry) -> Result<Self, SqlError> {
+    fn read(registry: &Registry<Tables>) -> Result<Self, SqlError> {
         let leaving = registry.leaving()?;
         let (mut nodes, mut revoked) = (vec![], vec![]);
         for node in registry.nodes()? {
@@ -98,7 +100,7 @@ impl Known {
 }
 
 pub struct Alarms {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     /// None on a detached gateway.
     mesh: Option<Arc<dyn MeshControl>>,
     own: Ipv4Addr,
@@ -113,7 +115,7 @@ pub struct Alarms {
 
 impl Alarms {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         mesh: Option<Arc<dyn MeshControl>>,
         own: Ipv4Addr,
         recheck: Wake,

@@ -15,8 +15,10 @@ use tokio::sync::Notify;
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::clock::{now, rfc3339};
-use crate::registry::{Blocking as _, Node, Registry, Role};
+use crate::registry::{Blocking as _, Node, Registry, Role, grant};
 pub use journal::Journal;
+
+grant!(Tables: Audit, Nodes);
 
 /// So that a page of entries fits into an answer.
 const WHAT_BYTES: usize = 1500;
@@ -52,7 +54,7 @@ impl Order {
 }
 
 pub struct AuditLog {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     /// Takes the entries while the gateway is degraded.
     journal: Option<Arc<Journal>>,
     appending: tokio::sync::Mutex<()>,
@@ -62,7 +64,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    pub fn new(registry: Arc<Registry>) -> Self {
+    pub fn new(registry: Arc<Registry<Tables>>) -> Self {
         Self {
             registry,
             journal: None,

@@ -33,7 +33,9 @@ use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clock::{now, rfc3339};
 use crate::config::{Config, ControlPlane};
 use crate::data_folder;
-use crate::registry::{REVISION, Registry, RestoreError};
+use crate::registry::{REVISION, Registry, RestoreError, grant};
+
+grant!(Tables: Backup, Beginning, Cluster, Nodes, Owner, Records, RecoveryCopies, Restored, Roles, SealingKey, Statements);
 
 /// Beside the store, for when that is what broke.
 const BEFORE_UPDATE: &str = "before-update.backup";
@@ -51,7 +53,7 @@ fn digest(dump: &Dump) -> Result<String, SqlError> {
 }
 
 pub struct Backups {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     /// An external gateway's backup includes its configuration and certificate.
     config: Arc<Config>,
     /// None without a public listener.
@@ -75,7 +77,7 @@ fn fit_into_a_row(mut dump: Dump) -> Dump {
 
 impl Backups {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         config: Arc<Config>,
         identity: Option<Arc<Identity>>,
         membership_changed: Wake,
@@ -151,7 +153,7 @@ impl Backups {
 
     /// Fills an empty registry from a dump of this cluster. One that has lost its owner counts as empty, as it
     /// cannot verify the signature that [`Self::replace`] needs. Blocks.
-    pub fn restore(&self, registry: &Registry, dump: &Dump) -> Result<(), RestoreError> {
+    pub fn restore(&self, registry: &Registry<Tables>, dump: &Dump) -> Result<(), RestoreError> {
         let digest = digest(dump)?;
         let resealed = self.own(dump)?;
         let dump = resealed.as_ref().unwrap_or(dump);
@@ -214,7 +216,7 @@ fn keep(path: &Path, archive: &str) -> Result<(), SqlError> {
 }
 
 /// What `orama cluster restore --into` left in the folder.
-pub fn take_in(registry: &Registry, folder: &Path) -> Result<(), SqlError> {
+pub fn take_in(registry: &Registry<Tables>, folder: &Path) -> Result<(), SqlError> {
     let path = folder.join(DUMP_FILE);
     if !path.exists() {
         return Ok(());

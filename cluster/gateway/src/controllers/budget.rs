@@ -24,10 +24,12 @@ use crate::clients::sql::SqlError;
 use crate::clients::status;
 use crate::config::ControlPlane;
 use crate::registry::prefetch::ReadSet;
-use crate::registry::{Blocking as _, Node, Registry, Role};
+use crate::registry::{Blocking as _, Node, Registry, Role, grant};
 pub use lease::{Disruption, Lease};
 use member::Look;
 pub use survey::{GUARDIAN, Survey};
+
+grant!(Tables: Beginning, Membership, Nodes, Records, Restored, Roles, Statements, Updates);
 
 /// A node that is slower than this counts as down. All are asked at once.
 pub const LOOK_LIMIT: Duration = Duration::from_secs(3);
@@ -49,13 +51,13 @@ pub enum BudgetError {
 }
 
 pub struct Budget {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     is_self_hosted: bool,
     reads: Arc<ReadSet>,
 }
 
 impl Budget {
-    pub fn new(registry: Arc<Registry>, control_plane: ControlPlane) -> Self {
+    pub fn new(registry: Arc<Registry<Tables>>, control_plane: ControlPlane) -> Self {
         Self { registry, is_self_hosted: control_plane == ControlPlane::SelfHosted, reads: Arc::default() }
     }
 

@@ -27,16 +27,18 @@ use crate::clients::mesh::MeshControl;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::config::{ControlPlane, Overlay};
-use crate::registry::{Blocking as _, Node, Registry};
+use crate::registry::{Blocking as _, Node, Registry, grant};
 use place::Places;
 use recovery::RecoveryDesk;
 use resume::Held;
 use waiting::WaitingNodes;
 
+grant!(Tables: Admissions, Beginning, Compact, Excerpt, Handouts, Invites, Membership, Nodes, Owner, Rotation, SignedInvites, Statements);
+
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3600);
 
 pub struct Enrollment {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     /// None on a detached gateway.
     mesh: Option<Arc<dyn MeshControl>>,
     control_plane: ControlPlane,
@@ -56,7 +58,7 @@ pub struct Enrollment {
 
 impl Enrollment {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         mesh: Option<Arc<dyn MeshControl>>,
         control_plane: ControlPlane,
         overlay: Overlay,

@@ -32,10 +32,12 @@ use crate::clients::sql::SqlError;
 use crate::clients::status::{self, is_past_enrollment};
 use crate::clock::{now, rfc3339};
 use crate::registry::prefetch::ReadSet;
-use crate::registry::{Blocking as _, Failure, Node, Registry, Role};
+use crate::registry::{Blocking as _, Failure, Node, Registry, Role, grant};
 use custody::Hosts;
 use health::HealthReports;
 use read::Read;
+
+grant!(Tables: Backup, Cluster, Compact, Labels, Membership, Nodes, RecoveryCopies, Restored, Roles, SignedInvites, Statements);
 
 /// How long one node may take, and so the report: all are asked at once.
 const NODE_LIMIT: Duration = Duration::from_secs(5);
@@ -45,7 +47,7 @@ const NOT_EXPORTED: &str = "its recovery file is only in the cluster: run `orama
 const NO_COPY: &str = "the cluster has no copy of its recovery file: run `orama node export-recovery` on the machine that has it";
 
 pub struct Fleet {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     alarms: Arc<Alarms>,
     rollouts: Arc<Rollouts>,
     last_seen: Arc<LastSeen>,
@@ -61,7 +63,7 @@ pub struct Fleet {
 
 impl Fleet {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         alarms: Arc<Alarms>,
         rollouts: Arc<Rollouts>,
         last_seen: Arc<LastSeen>,
@@ -254,7 +256,8 @@ impl Fleet {
 
     /// Does not ask the nodes, as a stolen one would delay the alarm: of each, it has only the name.
     pub async fn alarms_only(self: &Arc<Self>) -> Result<FleetReport, SqlError> {
-        let read = |registry: &Registry| Ok((registry.nodes()?, registry.names()?, registry.cluster()?));
+        let read =
+            |registry: &Registry<Tables>| Ok((registry.nodes()?, registry.names()?, registry.cluster()?));
         let (nodes, names, cluster) = self.registry.store(read).await?;
         let alarms = self.all_alarms(&nodes, &names);
         let named = |(node_id, name)| NodeReport { node_id, name: Some(name), ..NodeReport::default() };

@@ -6,13 +6,15 @@ use std::time::{Duration, Instant};
 
 use crate::clients::sql::SqlError;
 use crate::clock::now;
-use crate::registry::{Blocking as _, Node, Registry};
+use crate::registry::{Blocking as _, Has, Node, Registry, grant, subject};
+
+grant!(Tables: Cluster, Nodes);
 
 /// Every write goes through Raft, so there is one per interval for all nodes together.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct LastSeen {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     memory: Mutex<Memory>,
 }
 
@@ -23,7 +25,7 @@ struct Memory {
 }
 
 impl LastSeen {
-    pub fn new(registry: Arc<Registry>) -> Self {
+    pub fn new(registry: Arc<Registry<Tables>>) -> Self {
         Self { registry, memory: Mutex::default() }
     }
 
@@ -32,7 +34,11 @@ impl LastSeen {
     }
 
     /// Seconds since the epoch, for those of `nodes` that were seen. Blocks.
-    pub fn of(&self, registry: &Registry, nodes: &[Node]) -> Result<BTreeMap<String, i64>, SqlError> {
+    pub fn of(
+        &self,
+        registry: &Registry<impl Has<subject::Cluster>>,
+        nodes: &[Node],
+    ) -> Result<BTreeMap<String, i64>, SqlError> {
         let saved = registry.last_seen()?;
         let memory = self.memory();
         let latest = |node: &Node| {

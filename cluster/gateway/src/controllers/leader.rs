@@ -17,11 +17,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::registry::{Blocking as _, LeaderLease, Registry};
+use crate::registry::{Blocking as _, LeaderLease, Registry, grant};
 pub use forward::{Forwarders, forward};
 pub use relay::Relay;
 pub use under_way::UnderWay;
 pub use worker::Worker;
+
+grant!(Tables: Beginning, Leader);
 
 /// Between two reads of the lease, which come from this node's replica.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -105,7 +107,7 @@ impl Seen {
 
 #[derive(Clone)]
 pub struct Election {
-    pub registry: Arc<Registry>,
+    pub registry: Arc<Registry<Tables>>,
     /// This node's mesh address, and the public port of all gateways.
     pub own: SocketAddrV4,
 }

@@ -44,7 +44,7 @@ use crate::clients::status::{self, is_moving, is_past_enrollment};
 use crate::clock::now;
 use crate::config::{ControlPlane, Overlay};
 use crate::registry::prefetch::ReadSet;
-use crate::registry::{Blocking as _, Node, Registry};
+use crate::registry::{Blocking as _, Node, Registry, grant};
 use book::{Book, Outcome};
 use cluster::Cluster;
 use list::Everybody;
@@ -53,6 +53,8 @@ use unknown::UnknownPeers;
 use visit::visit;
 use whereabouts::Whereabouts;
 use witnesses::Witnesses;
+
+grant!(Tables: Admissions, Beginning, Labels, Membership, Nodes, Owner, Records, RecoveryCopies, Restored, Roles, Rotation, Statements);
 
 /// Nodes visited at once.
 const AT_ONCE: usize = 32;
@@ -79,7 +81,7 @@ struct Memory {
 }
 
 pub struct Membership {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     /// None on a detached gateway.
     mesh: Option<Arc<dyn MeshControl>>,
     control_plane: ControlPlane,
@@ -104,7 +106,7 @@ pub struct Membership {
 
 impl Membership {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         mesh: Option<Arc<dyn MeshControl>>,
         control_plane: ControlPlane,
         overlay: Overlay,

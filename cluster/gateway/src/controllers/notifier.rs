@@ -19,8 +19,10 @@ use crate::clients::agents::Agents;
 use crate::clients::mail::Mail;
 use crate::clients::webhook::{self, Notification};
 use crate::clock::now;
-use crate::registry::{AlarmTarget, Blocking as _, Registry};
+use crate::registry::{AlarmTarget, Blocking as _, Registry, grant};
 use heartbeat::Heartbeat;
+
+grant!(Tables: Alarms);
 
 /// Between two checks of the fleet; a guardian's alarm ends the wait early.
 const LOOK: Duration = Duration::from_secs(20);
@@ -33,7 +35,7 @@ const AGAIN_SECONDS: i64 = 3600;
 const WORDS: usize = 200;
 
 pub struct Notifier {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     fleet: Arc<Fleet>,
     counters: Arc<Counters>,
     /// Wakes the loop of the urgent alarms, and that of the problems that need a fleet report.
@@ -45,7 +47,12 @@ pub struct Notifier {
 }
 
 impl Notifier {
-    pub fn new(registry: Arc<Registry>, fleet: Arc<Fleet>, counters: Arc<Counters>, wake: Wake) -> Self {
+    pub fn new(
+        registry: Arc<Registry<Tables>>,
+        fleet: Arc<Fleet>,
+        counters: Arc<Counters>,
+        wake: Wake,
+    ) -> Self {
         let (wake_reports, heartbeat) = Default::default();
         Self { registry, fleet, counters, wake, wake_reports, began: orama_runtime::now(), heartbeat }
     }

@@ -19,15 +19,17 @@ use super::certificates::Identity;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::registry::prefetch::ReadSet;
-use crate::registry::{Operator, Registry};
+use crate::registry::{Operator, Registry, grant};
 use crate::token;
 use failures::Failures;
+
+grant!(Tables: Nodes, Operators, Owner, Roles);
 
 /// How long an authenticated connection cannot be evicted: longer than any request takes.
 const PROTECTED: Duration = Duration::from_secs(120);
 
 pub struct Operators {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     configured_owner: Option<PublicKey>,
     identity: Arc<Identity>,
     connections: Arc<Connections>,
@@ -38,7 +40,7 @@ pub struct Operators {
 
 impl Operators {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         configured_owner: Option<PublicKey>,
         identity: Arc<Identity>,
         connections: Arc<Connections>,
@@ -55,7 +57,7 @@ impl Operators {
     /// Does the same through another handle of the registry, such as one that does not wait for an outage to end.
     pub(crate) fn identify_in(
         &self,
-        registry: &Registry,
+        registry: &Registry<Tables>,
         credential: &Redacted,
     ) -> Result<Result<Operator, String>, SqlError> {
         if SignIn::is_credential(credential.expose()) {
@@ -70,7 +72,7 @@ impl Operators {
     /// Who signed in with this credential, or why it opens nothing.
     fn signed_in(
         &self,
-        registry: &Registry,
+        registry: &Registry<Tables>,
         credential: &Redacted,
     ) -> Result<Result<Operator, String>, SqlError> {
         let Some(owner) = registry.current_owner(self.configured_owner)? else {
@@ -106,7 +108,11 @@ impl Operators {
         self.check_origin_in(&self.registry, origin)
     }
 
-    fn check_origin_in(&self, registry: &Registry, origin: &str) -> Result<Result<(), String>, SqlError> {
+    fn check_origin_in(
+        &self,
+        registry: &Registry<Tables>,
+        origin: &str,
+    ) -> Result<Result<(), String>, SqlError> {
         let url = Url::parse(&format!("https://{origin}")).ok();
         let is_certified = |name: ServerName<'_>| self.identity.certificates.is_for(&name);
         let is_own = match url.as_ref().and_then(Url::host) {

@@ -24,7 +24,9 @@ use crate::clients::internet;
 use crate::clients::sql::SqlError;
 use crate::clock::{now, rfc3339};
 use crate::registry::sites::{Attempts, Issuer};
-use crate::registry::{Blocking as _, Registry};
+use crate::registry::{Blocking as _, Registry, grant};
+
+grant!(Tables: Owner, Sites);
 
 const ROUND_EVERY: Duration = Duration::from_secs(1);
 /// While an order is due, the registry and DNS are asked this often whether it can be sent.
@@ -36,7 +38,7 @@ const DEFAULT_ADVICE_SECONDS: i64 = 6 * 3600;
 const READ_EVERY: [Duration; 2] = [Duration::from_secs(3600), Duration::from_secs(30)];
 
 pub struct Renewal {
-    pub registry: Arc<Registry>,
+    pub registry: Arc<Registry<Tables>>,
     pub certificates: Arc<Certificates>,
     pub services: Arc<Services>,
     pub alarms: Arc<NamedAlarms>,
@@ -79,7 +81,7 @@ fn expiry(name: &str, valid: &Range<i64>) -> Option<String> {
 
 /// Makes this the authority for services' first certificates. It fails unless an account can be opened there.
 pub async fn choose_authority(
-    registry: &Arc<Registry>,
+    registry: &Arc<Registry<Tables>>,
     certificates: &Certificates,
     authority: Authority,
 ) -> Result<Redacted, AcmeError> {

@@ -39,12 +39,14 @@ use crate::clients::status;
 use crate::clock::now;
 use crate::config::{ControlPlane, Rules};
 use crate::registry::prefetch::ReadSet;
-use crate::registry::{Blocking as _, Node, Outcome, Registry, Role};
+use crate::registry::{Blocking as _, Node, Outcome, Registry, Role, grant};
 use behind::Backlog;
 pub use commands::Obstacle;
 use machine::{Plan, Sights, View};
 use postdated::{Postdated, is_postdated};
 use spread::{FEW, Pins, Spread};
+
+grant!(Tables: Labels, Membership, Nodes, Records, Restored, Updates);
 
 /// Between two rounds, when no node shows anything new.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -68,7 +70,7 @@ struct Seen {
 }
 
 pub struct Rollouts {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     rules: Rules,
     control_plane: ControlPlane,
     /// This gateway's mesh address, for the audit log.
@@ -85,7 +87,7 @@ pub struct Rollouts {
 
 impl Rollouts {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         rules: Rules,
         control_plane: ControlPlane,
         own: Ipv4Addr,
@@ -377,7 +379,12 @@ struct Decided {
 }
 
 /// Writes down what became of nodes that were down, and which releases are stopped; then plans.
-fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Result<Decided, SqlError> {
+fn decide(
+    registry: &Registry<Tables>,
+    sights: &Sights,
+    rules: &Rules,
+    now: i64,
+) -> Result<Decided, SqlError> {
     let mut rollout = registry.rollout()?;
     for lease in rollout.leases.iter_mut().filter(|lease| lease.ended_at.is_none()) {
         let outcome = sights.shown.get(&lease.node_id).and_then(|sight| machine::outcome(lease, sight));
@@ -434,7 +441,7 @@ fn decide(registry: &Registry, sights: &Sights, rules: &Rules, now: i64) -> Resu
 }
 
 /// Updates the stored list of nodes that are behind. A damaged record only restarts their timers.
-fn update_backlog(registry: &Registry, view: &View<'_>) -> Result<Backlog, SqlError> {
+fn update_backlog(registry: &Registry<Tables>, view: &View<'_>) -> Result<Backlog, SqlError> {
     let stored = registry.record_text(BACKLOG_RECORD)?;
     let before = stored.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
     let backlog = view.backlog(&before);
@@ -445,7 +452,7 @@ fn update_backlog(registry: &Registry, view: &View<'_>) -> Result<Backlog, SqlEr
 }
 
 /// Enrolled nodes that nobody asked to leave.
-fn staying(registry: &Registry) -> Result<BTreeSet<String>, SqlError> {
+fn staying(registry: &Registry<Tables>) -> Result<BTreeSet<String>, SqlError> {
     let leaving = registry.leaving()?;
     let nodes = registry.nodes()?.into_iter().filter(|node| {
         node.role == Role::Agent && node.confirmed_at.is_some() && !leaving.contains_key(&node.node_id)
@@ -463,7 +470,7 @@ struct Step {
 
 /// Takes the leases of each node that may go now, and says why others may not.
 fn take(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     mut plan: Plan,
     mut revision: i64,
     (survey, mut spread): (&mut Survey, Spread),

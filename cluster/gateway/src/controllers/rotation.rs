@@ -37,7 +37,9 @@ use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::config::ControlPlane;
-use crate::registry::{Blocking as _, Handover, Node, Registry, Rotated};
+use crate::registry::{Blocking as _, Handover, Node, Registry, Rotated, grant};
+
+grant!(Tables: Admissions, Alarms, Beginning, Membership, Owner, PreviousRelease, Restored, Revocations, Roles, Rotation, Sites, Statements);
 
 /// Between two rounds while a rotation is under way, or a node is behind.
 const BUSY_PAUSE: Duration = Duration::from_secs(1);
@@ -62,7 +64,7 @@ pub enum BeginError {
 }
 
 pub struct Rotations {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     control_plane: ControlPlane,
     /// SHA-256 of this gateway's certificate.
     certificate: String,
@@ -75,7 +77,7 @@ pub struct Rotations {
 
 impl Rotations {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         control_plane: ControlPlane,
         certificate: String,
         statements: Arc<Statements>,
@@ -241,7 +243,9 @@ impl Rotations {
 
     /// True if the next round should follow soon.
     async fn round(self: &Arc<Self>, agents: &Agents) -> Result<bool, SqlError> {
-        let read = |registry: &Registry| Ok((registry.handover()?, registry.rotated()?, registry.exposed()?));
+        let read = |registry: &Registry<Tables>| {
+            Ok((registry.handover()?, registry.rotated()?, registry.exposed()?))
+        };
         let (handover, rotated, exposed) = self.registry.store(read).await?;
         let mut nodes = match handover.is_some() || !rotated.behind.is_empty() {
             true => self.registry.store(Registry::staying).await?,
@@ -338,7 +342,7 @@ fn choose(given: Vec<(&Node, Result<(), CallFailed>)>) -> Result<&Node, String> 
     })
 }
 
-fn external_credentials(registry: &Registry) -> Result<Vec<String>, SqlError> {
+fn external_credentials(registry: &Registry<Tables>) -> Result<Vec<String>, SqlError> {
     let mut all = Vec::new();
     all.extend(
         registry

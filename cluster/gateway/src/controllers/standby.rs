@@ -19,7 +19,9 @@ use super::certificates::resolver::Certificates;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::data_folder;
-use crate::registry::{Blocking as _, Excerpt, Node, Registry, Role};
+use crate::registry::{Blocking as _, Excerpt, Has, Node, Registry, Role, grant, subject};
+
+grant!(Tables: Audit, Excerpt);
 
 const FILE: &str = "standby.json";
 /// 250 nodes with their admissions and 250 dismissals take about 300 KiB.
@@ -153,7 +155,7 @@ impl Standby {
     }
 
     /// Keeps the copy current, and moves the journal into the audit log. Never returns.
-    pub async fn run(self: Arc<Self>, registry: Arc<Registry>, certificates: Arc<Certificates>) {
+    pub async fn run(self: Arc<Self>, registry: Arc<Registry<Tables>>, certificates: Arc<Certificates>) {
         let (mut applied, mut is_logged) = (None::<Arc<Stored>>, false);
         loop {
             let (registry, certificates) = (Arc::clone(&registry), Arc::clone(&certificates));
@@ -184,7 +186,7 @@ impl Standby {
     }
 
     /// Uses the copy's certificates, and tells the store where else to find the registry.
-    fn apply(&self, registry: &Registry, certificates: &Certificates) {
+    fn apply(&self, registry: &Registry<Tables>, certificates: &Certificates) {
         if let Err(error) = certificates.load(&self.copy) {
             tracing::warn!(%error, "cannot use the copied certificate for the public name");
         }
@@ -198,7 +200,7 @@ impl Standby {
     }
 
     /// Returns when the file has every write that the registry has acknowledged. Blocks.
-    pub fn catch_up(&self, registry: &Registry) -> Result<(), SqlError> {
+    pub fn catch_up(&self, registry: &Registry<impl Has<subject::Excerpt>>) -> Result<(), SqlError> {
         let _refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
         self.take(registry.excerpt()?, now())?;
         let State { memory, file } = self.state().clone();
@@ -209,7 +211,7 @@ impl Standby {
     }
 
     /// True if the copy changed. The leader confirms each change, so a lagging replica cannot bring a key back. Blocks.
-    fn refresh(&self, registry: &Registry, now: i64) -> Result<bool, SqlError> {
+    fn refresh(&self, registry: &Registry<Tables>, now: i64) -> Result<bool, SqlError> {
         let _refreshing = self.refreshing.lock().unwrap_or_else(PoisonError::into_inner);
         let State { memory, file } = self.state().clone();
         let mut rows = registry.stale_excerpt()?;

@@ -28,7 +28,9 @@ use crate::authority::Authority as Admitter;
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
 use crate::config::ControlPlane;
-use crate::registry::{Blocking as _, Node, Registry};
+use crate::registry::{Blocking as _, Node, Registry, grant};
+
+grant!(Tables: Admissions, Cluster, Membership, Nodes, Operators, Owner, PreviousRelease, Records, Roles, Rotation, Statements);
 
 /// Between two rounds: a node that comes back has its settings within this time.
 const AGAIN: Duration = Duration::from_secs(15);
@@ -48,7 +50,7 @@ pub enum SubmitError {
 }
 
 pub struct Statements {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     control_plane: ControlPlane,
     configured_owner: Option<PublicKey>,
     /// From the last survey that any node answered.
@@ -72,7 +74,11 @@ struct Ledger {
 }
 
 impl Statements {
-    pub fn new(registry: Arc<Registry>, control_plane: ControlPlane, owner: Option<PublicKey>) -> Self {
+    pub fn new(
+        registry: Arc<Registry<Tables>>,
+        control_plane: ControlPlane,
+        owner: Option<PublicKey>,
+    ) -> Self {
         Self {
             registry,
             control_plane,

@@ -24,7 +24,9 @@ use super::named_alarms::NamedAlarms;
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::registry::tasks::Key;
-use crate::registry::{Blocking as _, Registry};
+use crate::registry::{Blocking as _, Registry, grant};
+
+grant!(Tables: Nodes, Roles, Tasks);
 
 /// All nodes are asked this often. The rounds in between ask only those that have a task.
 const SURVEY_EVERY: Duration = Duration::from_secs(30);
@@ -44,7 +46,7 @@ pub enum TaskError {
 }
 
 pub struct Tasks {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     alarms: Arc<NamedAlarms>,
     own: Ipv4Addr,
     /// One round at a time holds it.
@@ -64,7 +66,7 @@ struct Memory {
 }
 
 impl Tasks {
-    pub fn new(registry: Arc<Registry>, alarms: Arc<NamedAlarms>, own: Ipv4Addr) -> Self {
+    pub fn new(registry: Arc<Registry<Tables>>, alarms: Arc<NamedAlarms>, own: Ipv4Addr) -> Self {
         Self { registry, alarms, own, memory: Default::default(), wake: Wake::default() }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use orama_protocol::enroll::Admission;
 use orama_protocol::peers::{Dismissal, PEERS_MAX};
 
+use super::subject::{self, Has};
 use super::{Cells, Node, Registry};
 use crate::authority::Authority;
 use crate::clients::sql::{SqlError, Statement};
@@ -29,9 +30,9 @@ impl Admissions {
     }
 }
 
-impl Registry {
+impl<Tables: Has<subject::Admissions>> Registry<Tables> {
     pub fn authority(&self, control_plane: ControlPlane) -> Result<Authority, SqlError> {
-        let wallet = self.current_owner(None)?;
+        let wallet = self.all().current_owner(None)?;
         Ok(Authority::new(control_plane, self.setting("cluster")?, wallet))
     }
 

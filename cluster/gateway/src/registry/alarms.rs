@@ -6,6 +6,7 @@ use orama_protocol::Redacted;
 use orama_protocol::gateway::AlarmForm;
 use orama_protocol::troubles::{Kind, Troubles};
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Statement};
 
@@ -24,7 +25,7 @@ pub struct AlarmTarget {
     pub url: Redacted,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Alarms>> Registry<Tables> {
     pub fn alarm_targets(&self) -> Result<Vec<AlarmTarget>, SqlError> {
         let rows = self.query("SELECT name, form, url FROM alarm_targets ORDER BY name", vec![])?;
         let target = |row| {

@@ -3,12 +3,13 @@
 use orama_protocol::audit::{ENTRIES_KEPT, Entry, Head, PAGE_MAX};
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::{SqlError, Statement, Value};
 
 /// Each one that fails was beaten by another gateway on the same store.
 const TRIES: usize = 20;
 
-impl Registry {
+impl<Tables: Has<subject::Audit>> Registry<Tables> {
     pub fn audit_head(&self) -> Result<Head, SqlError> {
         let last = self.entries("SELECT * FROM audit ORDER BY number DESC LIMIT 1", vec![])?;
         Ok(last.first().map(Entry::head).unwrap_or_default())

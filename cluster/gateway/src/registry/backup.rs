@@ -14,6 +14,7 @@ use orama_protocol::statement::Body as _;
 
 use super::rotation::ROTATED;
 use super::schema::MIGRATIONS;
+use super::subject::{self, Has};
 use super::{AlarmTarget, Cells, Registry};
 use crate::clients::sql::{Sql, SqlError, Statement, Value, default_if_damaged};
 
@@ -107,20 +108,34 @@ fn plain(sql: &'static str) -> Statement {
 }
 
 impl Registry {
+    /// A store in memory with the dump's rows, in today's schema.
+    pub(crate) fn load(dump: &Dump) -> Result<Arc<dyn Sql>, SqlError> {
+        Ok(Arc::new(upgrade::load(dump)?))
+    }
+
+    /// Fails if the dump could not be restored into any registry.
+    pub(crate) fn rehearse(dump: &Dump) -> Result<(), RestoreError> {
+        Ok(upgrade::to_current(dump).map(drop)?)
+    }
+}
+
+impl<Tables: Has<subject::Backup>> Registry<Tables> {
     pub fn dump(&self, certificate: String) -> Result<Dump, SqlError> {
         // There is no transaction around several queries.
         for _ in 0..3 {
-            let before = self.peers_revision()?;
+            let before = self.all().peers_revision()?;
             let mut dump = self.read_tables(certificate.clone())?;
             if self.seal.is_some() {
                 let row = |AlarmTarget { name, form, url }: AlarmTarget| {
                     [&*name, form.name(), url.expose()].map(|text| cell(text.into())).into()
                 };
-                dump.tables
-                    .insert(OPENED_TARGETS.into(), self.alarm_targets()?.into_iter().map(row).collect());
+                dump.tables.insert(
+                    OPENED_TARGETS.into(),
+                    self.all().alarm_targets()?.into_iter().map(row).collect(),
+                );
             }
             self.add_credentials(&mut dump)?;
-            if self.peers_revision()? == before {
+            if self.all().peers_revision()? == before {
                 return Ok(dump);
             }
         }
@@ -128,7 +143,7 @@ impl Registry {
     }
 
     fn add_credentials(&self, dump: &mut Dump) -> Result<(), SqlError> {
-        let settings = default_if_damaged(self.statement(Document::KIND))?;
+        let settings = default_if_damaged(self.all().statement(Document::KIND))?;
         let settings = settings.and_then(|statement| Document::of(&statement).ok()).unwrap_or_default();
         for (service, values) in settings.credentials() {
             for (name, value) in values.unwrap_or_default().iter() {
@@ -136,7 +151,7 @@ impl Registry {
                 dump.tables.entry(CREDENTIALS_TABLE.into()).or_default().push(row);
             }
         }
-        let secret = default_if_damaged(self.cluster_secret().map(Some))?;
+        let secret = default_if_damaged(self.all().cluster_secret().map(Some))?;
         if let Some(first) = secret.as_ref().and_then(|secret| ClusterSecret::of(secret.expose()).in_epoch(0))
         {
             dump.tables.insert(FIRST_SECRET_TABLE.into(), vec![vec![cell(first.current().into())]]);
@@ -171,20 +186,10 @@ impl Registry {
         }
         // Tells a store that fails from a row that does not open.
         self.setting("owner_public_key")?;
-        match self.owner(None) {
+        match self.all().owner(None) {
             Err(SqlError::Failed(_)) => Ok(true),
             owner => Ok(owner?.is_none()),
         }
-    }
-
-    /// A store in memory with the dump's rows, in today's schema.
-    pub(crate) fn load(dump: &Dump) -> Result<Arc<dyn Sql>, SqlError> {
-        Ok(Arc::new(upgrade::load(dump)?))
-    }
-
-    /// Fails if the dump could not be restored into any registry.
-    pub(crate) fn rehearse(dump: &Dump) -> Result<(), RestoreError> {
-        Ok(upgrade::to_current(dump).map(drop)?)
     }
 
     /// Into a registry without nodes. Whole or not at all.
@@ -239,7 +244,7 @@ impl Registry {
             if let [Value::Text(name), Value::Text(text)] = &row[..]
                 && name == ROTATED
             {
-                statements.extend(self.falling_behind(text)?);
+                statements.extend(self.all().falling_behind(text)?);
             }
         }
         statements.extend([
@@ -259,7 +264,7 @@ impl Registry {
             |values| Statement { sql: "INSERT OR IGNORE INTO update_stops VALUES (?, ?, ?, ?)", values };
         self.sql.execute(&stops.map(stop).collect::<Vec<_>>())?;
 
-        let (own, mut taken) = (self.alarm_targets()?, 0);
+        let (own, mut taken) = (self.all().alarm_targets()?, 0);
         let source = if dump.tables.contains_key(OPENED_TARGETS) {
             rows(dump, OPENED_TARGETS)
         } else {
@@ -271,27 +276,11 @@ impl Registry {
             let form = AlarmForm::ALL.into_iter().find(|known| known.name() == form);
             let Some(form) = form.filter(|_| url.expose().contains("://")) else { continue };
             let target = AlarmTarget { name, form, url };
-            if own.iter().any(|known| known.name == target.name) || self.put_alarm_target(&target)? {
+            if own.iter().any(|known| known.name == target.name) || self.all().put_alarm_target(&target)? {
                 taken += 1;
             }
         }
         Ok((taken, rows(&current, "alarm_targets").count()))
-    }
-
-    /// Why what was restored is not told to the nodes yet.
-    pub fn restored(&self) -> Result<Option<String>, SqlError> {
-        self.setting("restored")
-    }
-
-    /// None: it is from now on.
-    pub fn set_restored(&self, why: Option<&str>) -> Result<(), SqlError> {
-        match why {
-            Some(why) => {
-                self.execute("UPDATE settings SET value = ? WHERE name = 'restored'", vec![why.into()])
-            }
-            None => self.execute("DELETE FROM settings WHERE name = 'restored'", vec![]),
-        }
-        .map(drop)
     }
 
     /// With the release that it was made before.

@@ -3,13 +3,14 @@
 use orama_protocol::Redacted;
 use orama_protocol::peers::PEERS_MAX;
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Statement};
 
 /// What it is called where it is sealed.
 pub(super) const SECRET: &str = "the cluster's secret";
 
-impl Registry {
+impl<Tables: Has<subject::Beginning>> Registry<Tables> {
     /// Of the cluster, unless it has one.
     pub fn offer_cluster_secret(&self, secret: &Redacted) -> Result<(), SqlError> {
         self.execute(
@@ -47,19 +48,6 @@ impl Registry {
             "SELECT node_id FROM former_nodes WHERE node_id NOT IN (SELECT node_id FROM wireguard_peers)
                    ORDER BY node_id LIMIT ?";
         self.select(sql, vec![(PEERS_MAX as i64).into()], Cells::text)
-    }
-
-    pub(super) fn set(&self, name: &str, value: &str) -> Result<(), SqlError> {
-        self.execute(
-            "INSERT INTO settings (name, value) VALUES (?, ?)
-             ON CONFLICT (name) DO UPDATE SET value = excluded.value",
-            vec![name.into(), value.into()],
-        )?;
-        Ok(())
-    }
-
-    pub(super) fn setting(&self, name: &'static str) -> Result<Option<String>, SqlError> {
-        self.record_text(name)
     }
 }
 

@@ -7,9 +7,10 @@ use orama_protocol::cluster::ClusterInfo;
 use sha2::{Digest as _, Sha256};
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::{SqlError, Statement};
 
-impl Registry {
+impl<Tables: Has<subject::Cluster>> Registry<Tables> {
     /// Runs at every start. The id is derived from the cluster secret once and then kept. A configured name applies
     /// when it differs from the one configured before, so a restart does not undo a rename through the API.
     pub fn identify_cluster(&self, secret: &Redacted, configured_name: Option<&str>) -> Result<(), SqlError> {

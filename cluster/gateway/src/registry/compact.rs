@@ -7,6 +7,7 @@ use orama_protocol::checkpoint::Checkpoint;
 use orama_protocol::peers::{Dismissal, PEERS_MAX};
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::{SqlError, Statement, Value};
 
 /// Revocations that stay after every guardian has confirmed them. Each has a row for each guardian.
@@ -14,16 +15,16 @@ const REVOCATIONS_KEPT: i64 = 50;
 /// Dismissals outside the checkpoint at which the owner is asked for a new one: a new node is sent only [`PEERS_MAX`].
 const OPEN_DISMISSALS_ALARM: usize = 200;
 
-impl Registry {
+impl<Tables: Has<subject::Compact>> Registry<Tables> {
     /// Empty until the owner has signed one.
     pub fn checkpoint(&self) -> Result<Checkpoint, SqlError> {
-        Ok(self.decided()?.map(|(_, checkpoint)| checkpoint).unwrap_or_default())
+        Ok(self.all().decided()?.map(|(_, checkpoint)| checkpoint).unwrap_or_default())
     }
 
     /// Of machines that have left, and that the checkpoint does not cover; oldest first.
     pub fn open_dismissals(&self) -> Result<Vec<Dismissal>, SqlError> {
-        let (checkpoint, mut all) = (self.checkpoint()?, self.all_dismissals()?);
-        let members: BTreeSet<String> = self.nodes()?.into_iter().map(|node| node.public_key).collect();
+        let (checkpoint, mut all) = (self.checkpoint()?, self.all().all_dismissals()?);
+        let members: BTreeSet<String> = self.all().nodes()?.into_iter().map(|node| node.public_key).collect();
         all.retain(|it| !members.contains(&it.public_key) && !checkpoint.covers(&it.node_id, &it.public_key));
         all.reverse();
         Ok(all)
@@ -51,9 +52,9 @@ impl Registry {
         let checkpoint = self.checkpoint()?;
         let (waiting, free): (Vec<_>, Vec<_>) =
             checkpoint.removed.keys().partition(|id| checkpoint.voids_invite(id, now.unsigned_abs()));
-        let mut open = self.all_dismissals()?;
+        let mut open = self.all().all_dismissals()?;
         open.retain(|it| !checkpoint.covers(&it.node_id, &it.public_key));
-        let gone = self.gone()?.into_iter().filter(|id| !free.contains(&id));
+        let gone = self.all().gone()?.into_iter().filter(|id| !free.contains(&id));
         Ok(gone.chain(waiting.into_iter().cloned()).chain(open.into_iter().map(|it| it.node_id)).collect())
     }
 
@@ -96,7 +97,7 @@ impl Registry {
             },
         ];
         let checkpoint = self.checkpoint()?;
-        let dismissals = self.all_dismissals()?;
+        let dismissals = self.all().all_dismissals()?;
         let unlisted = dismissals.iter().skip(PEERS_MAX);
         for covered in unlisted.filter(|it| checkpoint.covers(&it.node_id, &it.public_key)) {
             let deletes = [

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use zeroize::{Zeroize as _, Zeroizing};
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{Row, SqlError, Statement, Value};
 
@@ -95,7 +96,7 @@ impl Excerpt {
     }
 }
 
-impl Registry {
+impl<Tables: Has<subject::Excerpt>> Registry<Tables> {
     pub fn excerpt(&self) -> Result<Excerpt, SqlError> {
         Excerpt::of(self.query(SELECT, vec![])?)
     }

@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::SqlError;
 
 /// Followed by the digest of the invite token.
@@ -17,20 +18,20 @@ struct Handout {
     kept_at: i64,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Handouts>> Registry<Tables> {
     pub fn keep_handout(&self, invite: &str, answer: String, now: i64) -> Result<(), SqlError> {
-        self.set_record(&format!("{HANDOUT}{invite}"), &Handout { answer, kept_at: now })
+        self.all().set_record(&format!("{HANDOUT}{invite}"), &Handout { answer, kept_at: now })
     }
 
     /// The sealed answer of the node that was enrolled with this invite.
     pub fn handout(&self, invite: &str) -> Result<Option<String>, SqlError> {
-        Ok(self.record::<Handout>(&format!("{HANDOUT}{invite}"))?.map(|handout| handout.answer))
+        Ok(self.all().record::<Handout>(&format!("{HANDOUT}{invite}"))?.map(|handout| handout.answer))
     }
 
     pub fn remove_old_handouts(&self, now: i64) -> Result<(), SqlError> {
-        let mut old = self.records::<Handout>(HANDOUT)?;
+        let mut old = self.all().records::<Handout>(HANDOUT)?;
         old.retain(|_, handout| now.saturating_sub(handout.kept_at) >= LIFETIME_SECONDS);
-        old.keys().try_for_each(|name| self.remove_record(name))
+        old.keys().try_for_each(|name| self.all().remove_record(name))
     }
 }
 

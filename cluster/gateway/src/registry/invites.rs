@@ -3,6 +3,7 @@
 use orama_protocol::gateway::{INVITE_ID_CHARS, Invite as Shown};
 
 use super::invite::{Holder, Invite, RESERVATION_SECONDS, Unusable};
+use super::subject::{self, Has};
 use super::{Cells, Node, NodeKey, Registry};
 use crate::clients::sql::{SqlError, Value};
 use crate::clock::rfc3339;
@@ -10,7 +11,7 @@ use crate::clock::rfc3339;
 /// Invites are forgotten this long after they expired, seconds; until then their holder is told what happened.
 const FORGET_AFTER_SECONDS: i64 = 90 * 24 * 3600;
 
-impl Registry {
+impl<Tables: Has<subject::Invites>> Registry<Tables> {
     /// `digest` is the lowercase hex SHA-256 of the token text.
     pub fn add_invite(
         &self,
@@ -121,7 +122,7 @@ impl Registry {
         )?;
         let Some(mut cells) = rows.pop().map(Cells::new) else { return Ok(None) };
         let Some(holder) = Holder::parse(&cells.text()?) else { return Ok(None) };
-        let node = cells.optional_text()?.map(|node_id| self.node(&NodeKey::Id(node_id)));
+        let node = cells.optional_text()?.map(|node_id| self.all().node(&NodeKey::Id(node_id)));
         Ok(Some((holder, node.transpose()?.flatten())))
     }
 

@@ -6,6 +6,7 @@ use orama_protocol::cluster::LabelChange;
 use orama_protocol::gateway::{NodeLabels, NodeName};
 use orama_protocol::sites::Placement;
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Value};
 
@@ -19,7 +20,7 @@ pub enum LabelsRefused {
     Contended,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Labels>> Registry<Tables> {
     /// By node id.
     pub fn names(&self) -> Result<BTreeMap<String, String>, SqlError> {
         let sql = "SELECT node_id, name FROM node_names WHERE name IS NOT NULL";
@@ -52,7 +53,11 @@ impl Registry {
 
     /// Peer lists carry sites and operators, so nodes get a new one if such a label is among these.
     fn announce_placement(&self, labels: &[String]) -> Result<(), SqlError> {
-        if Placement::of(labels) == Placement::default() { Ok(()) } else { self.raise_peers_revision(0) }
+        if Placement::of(labels) == Placement::default() {
+            Ok(())
+        } else {
+            self.all().raise_peers_revision(0)
+        }
     }
 
     /// Returns the node's new labels. The store has no interactive transactions, so this is a compare-and-swap.

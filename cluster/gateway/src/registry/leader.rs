@@ -2,6 +2,7 @@
 
 use std::net::Ipv4Addr;
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Statement};
 
@@ -12,7 +13,7 @@ pub struct LeaderLease {
     pub beat: i64,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Leader>> Registry<Tables> {
     /// May be stale. A stale value cannot be used to take the lease.
     pub fn leader_lease(&self) -> Result<Option<LeaderLease>, SqlError> {
         let rows = self

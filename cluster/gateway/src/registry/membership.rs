@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use orama_protocol::peers::{CustodyStatus, PEERS_MAX};
 
+use super::subject::{self, Has};
 use super::{Cells, Node, Registry};
 use crate::clients::sql::{SqlError, Statement};
 
@@ -36,7 +37,7 @@ pub enum Leave {
 /// What each node told last of its key, by node id, and when.
 pub type Custodies = BTreeMap<String, (i64, CustodyStatus)>;
 
-impl Registry {
+impl<Tables: Has<subject::Membership>> Registry<Tables> {
     /// The first revision is the time, so that a store that was lost and made anew begins above its predecessor.
     pub(super) fn begin_revisions(&self, now: i64) -> Result<(), SqlError> {
         self.execute("UPDATE peers_revision SET revision = ? WHERE revision = 0", vec![now.into()])?;
@@ -152,7 +153,7 @@ impl Registry {
     /// Forgets a node or host that was leaving; false when it is gone already. A node that was enrolled at its place
     /// meanwhile is not touched. One that was forced out or dismissed may not know of it, and is revoked at the guardians.
     pub fn remove_leaving(&self, node_id: &str, now: i64) -> Result<bool, SqlError> {
-        self.note_departure(node_id)?;
+        self.all().note_departure(node_id)?;
         let changed = self.sql.execute(&[
             Statement {
                 sql: "INSERT INTO former_guardians (wg_ip, left_at)
@@ -183,7 +184,7 @@ impl Registry {
                 values: vec![node_id.into()],
             },
         ])?;
-        if let Err(error) = self.compact() {
+        if let Err(error) = self.all().compact() {
             tracing::warn!(%error, "cannot delete the rows of removed nodes; the next removal tries again");
         }
         Ok(changed.last() == Some(&1))

@@ -7,6 +7,7 @@ use orama_protocol::Redacted;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::subject::{self, Has};
 use super::{KeyRefused, Node, Operator, Registry};
 use crate::clients::sql::SqlError;
 use crate::token;
@@ -37,6 +38,13 @@ impl Scope {
 }
 
 impl Registry {
+    /// The name in a credential that has the form of such a key.
+    pub fn node_key_name(key: &Redacted) -> Option<&str> {
+        Some(key.expose().strip_prefix(KEY_PREFIX)?.split_once('.')?.1)
+    }
+}
+
+impl<Tables: Has<subject::NodeKeys>> Registry<Tables> {
     /// Returns the key. A failure between the two writes leaves one that opens nothing, and can be withdrawn.
     pub fn add_node_key(
         &self,
@@ -46,22 +54,17 @@ impl Registry {
         now: i64,
     ) -> Result<Result<Redacted, KeyRefused>, SqlError> {
         let key = Redacted::new([KEY_PREFIX, random.expose(), ".", &operator.name].concat());
-        if let Err(why) = self.add_operator_key(&scope.digest(&key), operator, made_by, now)? {
+        if let Err(why) = self.all().add_operator_key(&scope.digest(&key), operator, made_by, now)? {
             return Ok(Err(why));
         }
-        self.set_record(&format!("{RECORD}{}", operator.name), scope)?;
+        self.all().set_record(&format!("{RECORD}{}", operator.name), scope)?;
         Ok(Ok(key))
     }
 
-    /// The name in a credential that has the form of such a key.
-    pub fn node_key_name(key: &Redacted) -> Option<&str> {
-        Some(key.expose().strip_prefix(KEY_PREFIX)?.split_once('.')?.1)
-    }
-
     pub fn node_key(&self, key: &Redacted) -> Result<Option<(Operator, Scope)>, SqlError> {
-        let Some(name) = Self::node_key_name(key) else { return Ok(None) };
-        let Some(scope) = self.record::<Scope>(&format!("{RECORD}{name}"))? else { return Ok(None) };
-        Ok(self.operator(&scope.digest(key))?.map(|operator| (operator, scope)))
+        let Some(name) = Registry::node_key_name(key) else { return Ok(None) };
+        let Some(scope) = self.all().record::<Scope>(&format!("{RECORD}{name}"))? else { return Ok(None) };
+        Ok(self.all().operator(&scope.digest(key))?.map(|operator| (operator, scope)))
     }
 
     /// Node ids by the name of the key.
@@ -69,11 +72,11 @@ impl Registry {
         let ids = |(name, Scope(nodes)): (String, Scope)| -> (String, Vec<String>) {
             (name[RECORD.len()..].to_owned(), nodes.into_keys().collect())
         };
-        Ok(self.records::<Scope>(RECORD)?.into_iter().map(ids).collect())
+        Ok(self.all().records::<Scope>(RECORD)?.into_iter().map(ids).collect())
     }
 
     pub fn forget_key_nodes(&self, name: &str) -> Result<(), SqlError> {
-        self.remove_record(&format!("{RECORD}{name}"))
+        self.all().remove_record(&format!("{RECORD}{name}"))
     }
 }
 

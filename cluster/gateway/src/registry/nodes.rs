@@ -3,6 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use super::invite::Holder;
+use super::subject::{self, Has};
 use super::{Cells, Registry, beginning};
 use crate::clients::sql::{SqlError, Statement, Value};
 use crate::node::{Node, Role};
@@ -38,7 +39,7 @@ pub struct Failure {
     pub reason: String,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Nodes>> Registry<Tables> {
     /// All nodes and peers, by address.
     pub fn nodes(&self) -> Result<Vec<Node>, SqlError> {
         let rows = self.query(

@@ -3,6 +3,7 @@
 
 use orama_protocol::gateway::{OperatorKey, OperatorRole, OperatorWallet};
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Value};
 use crate::clock::rfc3339;
@@ -33,7 +34,7 @@ pub enum KeyRefused {
     Last,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Operators>> Registry<Tables> {
     /// Once there was a first key: what is stored of it, which is nothing when it was withdrawn.
     pub fn first_key(&self) -> Result<Option<String>, SqlError> {
         self.setting("admin_key_sha256")

@@ -6,13 +6,14 @@ use orama_protocol::Redacted;
 use orama_wallet::PublicKey;
 use orama_wallet::owner::Owner;
 
+use super::subject::{self, Has};
 use super::{Cells, Node, Registry, beginning};
 use crate::clients::sql::{SqlError, Statement};
 
 /// Who may sign in with his wallet.
 pub(super) const OWNER: &str = "the owner's public key";
 
-impl Registry {
+impl<Tables: Has<subject::Owner>> Registry<Tables> {
     /// The wallet's secp256k1 key in hex.
     pub fn owner_public_key(&self) -> Result<Option<String>, SqlError> {
         let stored = self.setting("owner_public_key")?;
@@ -28,7 +29,7 @@ impl Registry {
     pub fn current_owner(&self, configured: Option<PublicKey>) -> Result<Option<Owner>, SqlError> {
         let Some(founder) = self.owner(configured)?.map(|key| key.address()) else { return Ok(None) };
         // Damaged successions are left out, like any statement, so that the nodes' copy can replace them.
-        Ok(Some(Owner::of(founder, self.successions()?.as_deref()).unwrap_or_else(|_| founder.into())))
+        Ok(Some(Owner::of(founder, self.all().successions()?.as_deref()).unwrap_or_else(|_| founder.into())))
     }
 
     /// The owner's signature over the gateways' certificate.
@@ -66,7 +67,7 @@ impl Registry {
         cluster_secret: Option<&Redacted>,
         now: i64,
     ) -> Result<(), SqlError> {
-        let token = self.concealed_token(node)?;
+        let token = self.all().concealed_token(node)?;
         let owner = self.conceal(OWNER, &Redacted::new(owner.to_owned()))?;
         let secret = cluster_secret.map(|secret| self.conceal(beginning::SECRET, secret)).transpose()?;
         let mut statements = vec![

@@ -13,7 +13,7 @@ use crate::clients::sql::{Row, Sql, SqlError, Statement, default_if_damaged};
 #[derive(Default)]
 pub(crate) struct ReadSet(Mutex<Vec<Statement>>);
 
-impl Registry {
+impl<Tables> Registry<Tables> {
     /// Runs `read`. Every row that it sees was read during this call, and after any write of its own.
     pub(crate) fn read_together<T>(
         &self,
@@ -25,8 +25,7 @@ impl Registry {
         let rows = default_if_damaged(self.sql.query_all(&statements))?;
         let answers = Mutex::new(statements.into_iter().zip(rows).collect());
         let sql = Arc::new(Prefetched { sql: Arc::clone(&self.sql), answers, asked: Mutex::default() });
-        let result =
-            read(&Self { sql: sql.clone(), seal: self.seal.clone(), deciding: Arc::clone(&self.deciding) })?;
+        let result = read(&self.over(sql.clone()))?;
         *lock(&expected.0) = std::mem::take(&mut lock(&sql.asked));
         Ok(result)
     }

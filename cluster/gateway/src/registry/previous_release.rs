@@ -2,16 +2,17 @@
 //! its nodes may refuse a new cluster secret until it exists.
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::SqlError;
 
 const EVER_FINALIZED: &str = "ever_finalized";
 
-impl Registry {
+impl<Tables: Has<subject::PreviousRelease>> Registry<Tables> {
     pub fn was_ever_finalized(&self) -> Result<bool, SqlError> {
-        Ok(self.record(EVER_FINALIZED)?.unwrap_or_default())
+        Ok(self.all().record(EVER_FINALIZED)?.unwrap_or_default())
     }
 
     pub fn note_finalized(&self) -> Result<(), SqlError> {
-        self.set_record(EVER_FINALIZED, &true)
+        self.all().set_record(EVER_FINALIZED, &true)
     }
 }

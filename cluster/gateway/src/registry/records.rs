@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::SqlError;
 
 /// Each attempt that fails was beaten by another writer.
 const TRIES: usize = 20;
 
-impl Registry {
+impl<Tables: Has<subject::Records>> Registry<Tables> {
     pub fn record<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, SqlError> {
         self.record_text(name)?.map(|text| decode(name, &text)).transpose()
     }

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::keys::{RECOVERY_COPY_RECORD, RecoveryCopy};
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::SqlError;
 
-impl Registry {
+impl<Tables: Has<subject::RecoveryCopies>> Registry<Tables> {
     /// The members' copies by WireGuard key. A damaged one counts as missing, so that the owner replaces it.
     pub(crate) fn recovery_copies(&self) -> Result<BTreeMap<String, RecoveryCopy>, SqlError> {
         let sql = "SELECT public_key, value FROM wireguard_peers JOIN settings ON name = ? || public_key";
@@ -34,10 +35,10 @@ impl Registry {
     }
 
     pub(crate) fn set_recovery_copy(&self, copy: &RecoveryCopy) -> Result<(), SqlError> {
-        self.set_record(&format!("{RECOVERY_COPY_RECORD}{}", copy.public_key), copy)
+        self.all().set_record(&format!("{RECOVERY_COPY_RECORD}{}", copy.public_key), copy)
     }
 
     pub(crate) fn remove_recovery_copy(&self, public_key: &str) -> Result<(), SqlError> {
-        self.remove_record(&format!("{RECOVERY_COPY_RECORD}{public_key}"))
+        self.all().remove_record(&format!("{RECOVERY_COPY_RECORD}{public_key}"))
     }
 }

@@ -21,7 +21,7 @@ impl Registry {
     /// and its order, not by their values, so every attempt must use the same SQL for the same purpose.
     pub(crate) fn for_request(&self, id: &str) -> Self {
         let attempt = Attempt { sql: Arc::clone(&self.sql), id: id.to_owned(), written: Mutex::default() };
-        Self { sql: Arc::new(attempt), seal: self.seal.clone(), deciding: Arc::clone(&self.deciding) }
+        self.over(Arc::new(attempt))
     }
 }
 

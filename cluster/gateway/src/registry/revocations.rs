@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use orama_protocol::Redacted;
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Statement};
 
@@ -22,7 +23,7 @@ pub struct Revocation {
 /// As guardians name them, by the WireGuard keys of their nodes.
 pub type Owners = BTreeMap<String, String>;
 
-impl Registry {
+impl<Tables: Has<subject::Revocations>> Registry<Tables> {
     /// The first word counts: later somebody else may have the node's key.
     pub fn remember_owner(&self, public_key: &str, owner: &str) -> Result<(), SqlError> {
         let sql = "INSERT INTO owners (public_key, owner) VALUES (?, ?) ON CONFLICT DO NOTHING";

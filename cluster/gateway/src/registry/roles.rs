@@ -6,6 +6,7 @@ use orama_config::settings::Settings;
 use orama_protocol::roles::{CONTROL_PLANE_SECRETS, NodeRole, Roles};
 use orama_wallet::invite::is_for_worker;
 
+use super::subject::{self, Has};
 use super::{Node, Registry, Role};
 use crate::clients::sql::SqlError;
 
@@ -19,27 +20,28 @@ pub(crate) fn is_placed(settings: &Settings, workers: &BTreeSet<String>, node_id
     may_run(settings, workers, node_id, name) && settings.service_on(node_id, name).run != Some(false)
 }
 
-impl Registry {
+impl<Tables: Has<subject::Roles>> Registry<Tables> {
     /// By node id, with those that are still enrolling.
     pub fn workers(&self) -> Result<BTreeSet<String>, SqlError> {
-        let (admissions, (_, roles)) = (self.admissions()?, self.decided::<Roles>()?.unwrap_or_default());
+        let (admissions, (_, roles)) =
+            (self.all().admissions()?, self.all().decided::<Roles>()?.unwrap_or_default());
         let is_worker = |node: &Node| {
             let admitted = || admissions.signature(&node.public_key).is_some_and(|it| is_for_worker(&it));
             roles.of(&node.node_id, &node.public_key).map_or_else(admitted, NodeRole::is_worker)
         };
-        let nodes = self.nodes()?.into_iter().filter(|node| node.role == Role::Agent);
+        let nodes = self.all().nodes()?.into_iter().filter(|node| node.role == Role::Agent);
         Ok(nodes.filter(is_worker).map(|node| node.node_id).collect())
     }
 
     /// The node that bootstraps a replicated service that a release adds. The oldest control-plane node stands in for a
     /// worker, which would not run it.
     pub fn begins_on_control_plane(&self) -> Result<Option<String>, SqlError> {
-        let Some(begins) = self.begins()? else { return Ok(None) };
+        let Some(begins) = self.all().begins()? else { return Ok(None) };
         let workers = self.workers()?;
         if !workers.contains(&begins) {
             return Ok(Some(begins));
         }
-        let mut nodes = self.nodes()?;
+        let mut nodes = self.all().nodes()?;
         nodes.retain(|node| {
             node.role == Role::Agent && node.confirmed_at.is_some() && !workers.contains(&node.node_id)
         });

@@ -11,6 +11,7 @@ use orama_protocol::rotation::Rotation;
 use orama_protocol::statement::{Body as _, OwnerStatement};
 use serde::{Deserialize, Serialize};
 
+use super::subject::{self, Has};
 use super::{Leave, Node, Registry, Role, beginning, owner};
 use crate::clients::sql::{SqlError, Statement};
 use crate::clock::now;
@@ -39,13 +40,13 @@ pub struct Rotated {
     pub is_unsigned: bool,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Rotation>> Registry<Tables> {
     pub fn handover(&self) -> Result<Option<Handover>, SqlError> {
-        self.record(HANDOVER)
+        self.all().record(HANDOVER)
     }
 
     pub fn rotated(&self) -> Result<Rotated, SqlError> {
-        Ok(self.record(ROTATED)?.unwrap_or_default())
+        Ok(self.all().record(ROTATED)?.unwrap_or_default())
     }
 
     /// Stores it together with its statement. False if another rotation is under way.
@@ -53,7 +54,7 @@ impl Registry {
         let text = serde_json::to_string(handover).expect("wire types are JSON");
         let values = vec![HANDOVER.into(), text.as_str().into()];
         let only_one = Statement { sql: "INSERT INTO settings VALUES (?, ?)", values };
-        match self.sql.execute(&[only_one, self.storing(&handover.request.statement)?]) {
+        match self.sql.execute(&[only_one, self.all().storing(&handover.request.statement)?]) {
             Err(SqlError::Constraint(_)) => Ok(false),
             written => written.map(|_| true),
         }
@@ -61,7 +62,7 @@ impl Registry {
 
     /// Ids of the removed and demoted nodes that may know the current secret.
     pub fn exposed(&self) -> Result<Vec<String>, SqlError> {
-        let mut exposed: BTreeMap<String, u64> = self.record(EXPOSED)?.unwrap_or_default();
+        let mut exposed: BTreeMap<String, u64> = self.all().record(EXPOSED)?.unwrap_or_default();
         let current = self.rotated()?.epoch;
         exposed.retain(|_, epoch| *epoch >= current);
         Ok(exposed.into_keys().collect())
@@ -77,15 +78,15 @@ impl Registry {
             exposed.insert(node_id.to_owned(), known);
             exposed
         };
-        self.update_record(EXPOSED, add).map(drop)
+        self.all().update_record(EXPOSED, add).map(drop)
     }
 
     /// Before a leaving node's row is deleted: until then a rotation includes it. Nothing proves that it erased its secrets.
     pub(super) fn note_departure(&self, node_id: &str) -> Result<(), SqlError> {
         // A revocation has been noted when it began.
-        let leaves = self.leaving()?.get(node_id).is_some_and(|it| it.how != Leave::Revoked);
-        let is_node = self.nodes()?.iter().any(|it| it.node_id == node_id && it.role == Role::Agent);
-        if leaves && is_node && !self.workers()?.contains(node_id) {
+        let leaves = self.all().leaving()?.get(node_id).is_some_and(|it| it.how != Leave::Revoked);
+        let is_node = self.all().nodes()?.iter().any(|it| it.node_id == node_id && it.role == Role::Agent);
+        if leaves && is_node && !self.all().workers()?.contains(node_id) {
             self.note_exposure(node_id)
         } else {
             Ok(())
@@ -94,7 +95,7 @@ impl Registry {
 
     /// Enrolled nodes, except those that are being revoked or forced out.
     pub(crate) fn staying(&self) -> Result<Vec<Node>, SqlError> {
-        let (mut nodes, leaving) = (self.nodes()?, self.leaving()?);
+        let (mut nodes, leaving) = (self.all().nodes()?, self.all().leaving()?);
         let stays = |node: &Node| leaving.get(&node.node_id).is_none_or(|it| it.how == Leave::Orderly);
         nodes.retain(|node| node.role == Role::Agent && stays(node));
         Ok(nodes)
@@ -103,7 +104,7 @@ impl Registry {
     /// Before the statement is stored, so that a crash loses no warning.
     pub(super) fn note_demotions(&self, new: &OwnerStatement) -> Result<(), SqlError> {
         let Ok(new) = statement::body::<Roles>(new) else { return Ok(()) };
-        let old = self.statement(Roles::KIND)?.and_then(|old| statement::body::<Roles>(&old).ok());
+        let old = self.all().statement(Roles::KIND)?.and_then(|old| statement::body::<Roles>(&old).ok());
         let old = old.unwrap_or_default();
         let mut demoted = new
             .nodes
@@ -121,7 +122,7 @@ impl Registry {
             exposed.retain(|node_id, epoch| *epoch > trusted.epoch || !trusted.nodes.contains(node_id));
             exposed
         };
-        self.update_record(EXPOSED, without).map(drop)
+        self.all().update_record(EXPOSED, without).map(drop)
     }
 
     /// The node has shown that its token is this one now.
@@ -132,13 +133,13 @@ impl Registry {
             rotated.behind.remove(&node.public_key);
             rotated
         };
-        self.update_record(ROTATED, without).map(drop)
+        self.all().update_record(ROTATED, without).map(drop)
     }
 
     /// For the transaction of a restore, which brings back the old tokens of the nodes that were behind in `restored`.
     pub(super) fn falling_behind(&self, restored: &str) -> Result<Option<Statement>, SqlError> {
         let parse = |text: &str| serde_json::from_str::<Rotated>(text).ok();
-        let live = self.record_text(ROTATED)?.as_deref().and_then(parse);
+        let live = self.all().record_text(ROTATED)?.as_deref().and_then(parse);
         Ok(live.zip(parse(restored)).map(|(mut live, restored)| {
             live.behind.extend(restored.behind);
             let text = serde_json::to_string(&live).expect("wire types are JSON");
@@ -150,8 +151,11 @@ impl Registry {
     }
 
     fn store_token(&self, node: &Node) -> Result<(), SqlError> {
-        let values =
-            vec![self.concealed_token(node)?, node.node_id.as_str().into(), node.public_key.as_str().into()];
+        let values = vec![
+            self.all().concealed_token(node)?,
+            node.node_id.as_str().into(),
+            node.public_key.as_str().into(),
+        ];
         self.execute(
             "UPDATE wireguard_peers SET agent_token = ? WHERE node_id = ? AND public_key = ?",
             values,
@@ -161,10 +165,11 @@ impl Registry {
 
     /// What a rotation withdraws, since a holder of the old secret may have made or copied it.
     pub fn credentials(&self) -> Result<Vec<String>, SqlError> {
-        let keys = self.operator_keys()?.into_iter().map(|key| format!("API key {}", key.name));
+        let keys = self.all().operator_keys()?.into_iter().map(|key| format!("API key {}", key.name));
         let wallets =
-            self.operator_wallets()?.into_iter().map(|row| format!("operator wallet {}", row.address));
-        let invites = self.open_invites(now())?.into_iter().map(|invite| format!("invite {}", invite.id));
+            self.all().operator_wallets()?.into_iter().map(|row| format!("operator wallet {}", row.address));
+        let invites =
+            self.all().open_invites(now())?.into_iter().map(|invite| format!("invite {}", invite.id));
         Ok(keys.chain(wallets).chain(invites).collect())
     }
 
@@ -172,7 +177,7 @@ impl Registry {
     /// fails with a constraint error if another gateway was quicker. `request` is that of the rotation to `secret`.
     pub fn reseal(
         &self,
-        new: &Self,
+        new: &Registry,
         secret: &Redacted,
         request: Option<&RotationRequest>,
     ) -> Result<(), SqlError> {
@@ -191,22 +196,22 @@ impl Registry {
             Some(request) => new.set_certificate_signature(&request.certificate_signature)?,
             None => drop(new.execute("DELETE FROM settings WHERE name = 'certificate_signature'", vec![])?),
         }
-        if let Some(key) = self.owner_public_key()? {
+        if let Some(key) = self.all().owner_public_key()? {
             new.set("owner_public_key", &new.conceal(owner::OWNER, &Redacted::new(key))?)?;
         }
         // Each node keeps its token until it has switched.
-        let nodes = self.nodes()?;
+        let nodes = self.all().nodes()?;
         nodes.iter().try_for_each(|node| new.store_token(node))?;
-        for (node_id, token) in self.guardian_tokens()? {
+        for (node_id, token) in self.all().guardian_tokens()? {
             new.set_guardian_token(&node_id, &token)?;
         }
-        for target in self.alarm_targets()? {
+        for target in self.all().alarm_targets()? {
             new.put_alarm_target(&target)?;
         }
-        if let Some(url) = self.heartbeat_url()? {
+        if let Some(url) = self.all().heartbeat_url()? {
             new.set_heartbeat_url(&url)?;
         }
-        let held = self.statements()?;
+        let held = self.all().statements()?;
         let is_latest =
             |key: &&OwnerStatement| held.get(&key.kind).is_none_or(|old| old.sequence < key.sequence);
         let sealed = held.values().filter(|statement| statement.secret.is_some());

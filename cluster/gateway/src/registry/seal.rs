@@ -29,7 +29,7 @@ impl Seal {
     }
 }
 
-impl Registry {
+impl<Tables> Registry<Tables> {
     /// From now on.
     pub fn sealed(self, seal: Seal) -> Self {
         Self { seal: Some(seal.into()), ..self }

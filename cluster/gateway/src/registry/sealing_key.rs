@@ -4,16 +4,19 @@ use orama_wallet::PublicKey;
 use orama_wallet::sealing::{PassphraseKey, Recipient};
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::SqlError;
 
 const RECORD: &str = "sealing_key";
 
-impl Registry {
+impl<Tables: Has<subject::SealingKey>> Registry<Tables> {
     /// To whom a backup is sealed; none if no owner is known. The certificate is checked on each use, because
     /// whoever can write the registry must not become able to read backups.
     pub fn recipient(&self, configured: Option<PublicKey>) -> Result<Option<Recipient>, SqlError> {
-        let Some(owner) = self.owner(configured)? else { return Ok(None) };
-        let Some(text) = self.record::<String>(RECORD)? else { return Ok(Some(Recipient::Wallet(owner))) };
+        let Some(owner) = self.all().owner(configured)? else { return Ok(None) };
+        let Some(text) = self.all().record::<String>(RECORD)? else {
+            return Ok(Some(Recipient::Wallet(owner)));
+        };
         match PassphraseKey::parse(&text) {
             Ok(key) if key.owner() == owner.address() => Ok(Some(Recipient::Passphrase(key.into()))),
             Ok(_) | Err(_) => Err(SqlError::Failed(
@@ -27,8 +30,8 @@ impl Registry {
     /// None: the wallet itself.
     pub fn set_sealing_key(&self, key: Option<&PassphraseKey>) -> Result<(), SqlError> {
         match key {
-            Some(key) => self.set_record(RECORD, &key.to_text()),
-            None => self.remove_record(RECORD),
+            Some(key) => self.all().set_record(RECORD, &key.to_text()),
+            None => self.all().remove_record(RECORD),
         }
     }
 }

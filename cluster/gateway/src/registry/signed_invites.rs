@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::invite::SealedRecovery;
 use serde::{Deserialize, Serialize};
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Value};
 
@@ -22,10 +23,10 @@ pub struct StoredInvite {
     pub sealed_operator_key: String,
 }
 
-impl Registry {
+impl<Tables: Has<subject::SignedInvites>> Registry<Tables> {
     /// By node id: those that are open, and those that were used by a node which was not confirmed.
     pub fn signed_invites(&self, now: i64) -> Result<BTreeMap<String, StoredInvite>, SqlError> {
-        let stored = self.records::<StoredInvite>(INVITE)?;
+        let stored = self.all().records::<StoredInvite>(INVITE)?;
         if stored.is_empty() {
             return Ok(stored);
         }
@@ -42,21 +43,21 @@ impl Registry {
                (SELECT 1 FROM invite_tokens WHERE instr(value, token) AND (used_at IS NOT NULL OR expires_at > ?))",
             vec![now.into()],
         )?;
-        self.set_record(&format!("{INVITE}{node_id}"), invite)
+        self.all().set_record(&format!("{INVITE}{node_id}"), invite)
     }
 
     pub fn keep_recovery(&self, file: &SealedRecovery) -> Result<(), SqlError> {
-        self.set_record(&format!("{RECOVERY}{}", file.public_key), file)
+        self.all().set_record(&format!("{RECOVERY}{}", file.public_key), file)
     }
 
     pub(crate) fn recovery(&self, public_key: &str) -> Result<Option<SealedRecovery>, SqlError> {
-        self.record(&format!("{RECOVERY}{public_key}"))
+        self.all().record(&format!("{RECOVERY}{public_key}"))
     }
 
     /// Of members only: a node that left, or failed to enroll, needs none.
     pub fn recoveries(&self) -> Result<Vec<SealedRecovery>, SqlError> {
         let members = self.unexported_recoveries()?;
-        let stored = self.records::<SealedRecovery>(RECOVERY)?.into_values();
+        let stored = self.all().records::<SealedRecovery>(RECOVERY)?.into_values();
         Ok(stored.filter(|file| members.contains(&file.public_key)).collect())
     }
 
@@ -69,7 +70,7 @@ impl Registry {
     }
 
     pub fn remove_recovery(&self, public_key: &str) -> Result<(), SqlError> {
-        self.remove_record(&format!("{RECOVERY}{public_key}"))
+        self.all().remove_record(&format!("{RECOVERY}{public_key}"))
     }
 
     fn texts(&self, sql: &'static str, values: Vec<Value>) -> Result<BTreeSet<String>, SqlError> {

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::SqlError;
 
 const CERTIFICATE: &str = "site-certificate:";
@@ -29,10 +30,10 @@ pub struct Attempts {
     pub why: String,
 }
 
-impl Registry {
+impl<Tables: Has<subject::Sites>> Registry<Tables> {
     /// Returns each as it is stored, by name.
     pub fn site_certificates(&self) -> Result<BTreeMap<String, String>, SqlError> {
-        let all = self.records::<Box<RawValue>>(CERTIFICATE)?;
+        let all = self.all().records::<Box<RawValue>>(CERTIFICATE)?;
         Ok(all
             .into_iter()
             .map(|(name, text)| (name[CERTIFICATE.len()..].into(), text.get().into()))
@@ -44,24 +45,32 @@ impl Registry {
     }
 
     pub fn remove_site_certificate(&self, name: &str) -> Result<(), SqlError> {
-        self.remove_record(&format!("{CERTIFICATE}{name}"))
+        self.all().remove_record(&format!("{CERTIFICATE}{name}"))
     }
 
     pub fn site_issuer(&self) -> Result<Option<Issuer>, SqlError> {
-        self.record(ISSUER)
+        self.all().record(ISSUER)
     }
 
     pub fn set_site_issuer(&self, issuer: &Issuer) -> Result<(), SqlError> {
-        self.set_record(ISSUER, issuer)
+        self.all().set_record(ISSUER, issuer)
     }
 
     /// By name.
     pub fn certificate_attempts(&self) -> Result<BTreeMap<String, Attempts>, SqlError> {
-        Ok(self.records(ATTEMPT)?.into_iter().map(|(name, it)| (name[ATTEMPT.len()..].into(), it)).collect())
+        Ok(self
+            .all()
+            .records(ATTEMPT)?
+            .into_iter()
+            .map(|(name, it)| (name[ATTEMPT.len()..].into(), it))
+            .collect())
     }
 
     pub fn set_certificate_attempts(&self, name: &str, attempts: Option<&Attempts>) -> Result<(), SqlError> {
         let name = format!("{ATTEMPT}{name}");
-        attempts.map_or_else(|| self.remove_record(&name), |attempts| self.set_record(&name, attempts))
+        attempts.map_or_else(
+            || self.all().remove_record(&name),
+            |attempts| self.all().set_record(&name, attempts),
+        )
     }
 }

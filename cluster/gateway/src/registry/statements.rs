@@ -13,6 +13,7 @@ use orama_protocol::rotate::TrustedDisks;
 use orama_protocol::statement::{Body, OwnerStatement, REVISIONS_MAX, Revision};
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::{SqlError, Statement};
 use crate::clock;
 
@@ -22,7 +23,7 @@ pub(crate) const REVISION: &str = "revision:";
 const FINALIZATION: &str = "finalization";
 const FORMERLY_FINALIZED: &str = "formerly-finalized";
 
-impl Registry {
+impl<Tables: Has<subject::Statements>> Registry<Tables> {
     /// By kind. Leaves out those of another cluster, which a restored backup can bring.
     pub fn statements(&self) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
         self.statements_named(PREFIX)
@@ -37,7 +38,7 @@ impl Registry {
             }
             Some((statement.kind.clone(), statement))
         };
-        let stored = self.records::<OwnerStatement>(prefix)?.into_values();
+        let stored = self.all().records::<OwnerStatement>(prefix)?.into_values();
         let own = stored.filter(|statement| cluster.as_ref().is_none_or(|id| *id == statement.cluster));
         Ok(own.filter_map(opened).collect())
     }
@@ -49,7 +50,7 @@ impl Registry {
 
     /// The owner's, unverified. Each wallet sign-in asks, so no other statement is read.
     pub(super) fn successions(&self) -> Result<Option<String>, SqlError> {
-        let stored = self.record_text(&format!("{PREFIX}{}", orama_wallet::owner::KIND))?;
+        let stored = self.all().record_text(&format!("{PREFIX}{}", orama_wallet::owner::KIND))?;
         let Some(stored) = stored.and_then(|text| serde_json::from_str::<OwnerStatement>(&text).ok()) else {
             return Ok(None);
         };
@@ -72,7 +73,7 @@ impl Registry {
     /// The latest revisions of the settings, oldest first and without secrets.
     pub fn revisions(&self) -> Result<Vec<Revision>, SqlError> {
         let Some(latest) = self.statement(Document::KIND)? else { return Ok(Vec::new()) };
-        let mut revisions: Vec<Revision> = self.records(REVISION)?.into_values().collect();
+        let mut revisions: Vec<Revision> = self.all().records(REVISION)?.into_values().collect();
         let recorded = revisions.iter().find(|it| it.statement.sha256() == latest.sha256());
         let at = recorded.and_then(|it| it.at.clone());
         // A later one was recorded, and then its statement could not be stored.
@@ -89,14 +90,14 @@ impl Registry {
         revisions.retain(|it| !Parts::of(&it.statement).is_extended());
         let at = Some(clock::rfc3339(clock::now()));
         revisions.push(Revision { at, statement: OwnerStatement { secret: None, ..statement.clone() } });
-        let mut obsolete = self.records::<Revision>(REVISION)?;
+        let mut obsolete = self.all().records::<Revision>(REVISION)?;
         for (age, revision) in revisions.iter().rev().enumerate() {
             let name = format!("{REVISION}{:020}", revision.statement.sequence);
             if obsolete.remove(&name).is_none() || age == 0 {
-                self.set_record(&name, revision)?;
+                self.all().set_record(&name, revision)?;
             }
         }
-        obsolete.keys().try_for_each(|name| self.remove_record(name))
+        obsolete.keys().try_for_each(|name| self.all().remove_record(name))
     }
 
     pub fn put_statement(&self, statement: &OwnerStatement) -> Result<(), SqlError> {
@@ -104,10 +105,10 @@ impl Registry {
             self.add_revision(statement)?;
         }
         if statement.kind == Roles::KIND {
-            self.note_demotions(statement)?;
+            self.all().note_demotions(statement)?;
         }
         if statement.kind == TrustedDisks::KIND {
-            self.note_trusted_disks(statement)?;
+            self.all().note_trusted_disks(statement)?;
         }
         self.sql.execute(&[self.storing(statement)?]).map(drop)
     }
@@ -123,21 +124,21 @@ impl Registry {
 
     /// `None` until a node has reported its release.
     pub fn finalization(&self) -> Result<Option<Finalization>, SqlError> {
-        self.record(FINALIZATION)
+        self.all().record(FINALIZATION)
     }
 
     pub fn set_finalization(&self, finalization: &Finalization) -> Result<(), SqlError> {
         if let Some(Finalization { version: Some(version), finalized: true, .. }) = self.finalization()? {
-            self.set_record(FORMERLY_FINALIZED, &version)?;
+            self.all().set_record(FORMERLY_FINALIZED, &version)?;
         }
-        self.set_record(FINALIZATION, finalization)
+        self.all().set_record(FINALIZATION, finalization)
     }
 
     /// The version that was finalized last, also while a newer release rolls out or soaks.
     pub(crate) fn finalized_version(&self) -> Result<Option<String>, SqlError> {
         match self.finalization()? {
             Some(Finalization { version, finalized: true, .. }) => Ok(version),
-            Some(_) | None => self.record(FORMERLY_FINALIZED),
+            Some(_) | None => self.all().record(FORMERLY_FINALIZED),
         }
     }
 }

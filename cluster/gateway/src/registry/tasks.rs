@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use super::Registry;
+use super::subject::{self, Has};
 use crate::clients::sql::SqlError;
 
 const PREFIX: &str = "task:";
@@ -63,7 +64,7 @@ fn name((service, task): &Key) -> String {
     format!("{PREFIX}{service}.{task}")
 }
 
-impl Registry {
+impl<Tables: Has<subject::Tasks>> Registry<Tables> {
     /// Returns each record with its stored text. One that cannot be read is an empty one, which the next write replaces.
     pub fn task_records(&self) -> Result<BTreeMap<Key, (String, Record)>, SqlError> {
         let read = |(name, text): (String, Box<RawValue>)| {
@@ -73,16 +74,16 @@ impl Registry {
                 (text.get().into(), serde_json::from_str(text.get()).unwrap_or_default()),
             ))
         };
-        Ok(self.records(PREFIX)?.into_iter().filter_map(read).collect())
+        Ok(self.all().records(PREFIX)?.into_iter().filter_map(read).collect())
     }
 
     /// Returns false if the stored text is no longer `old`.
     pub fn swap_task_record(&self, key: &Key, old: Option<&str>, new: &Record) -> Result<bool, SqlError> {
-        Ok(self.swap_record(&name(key), old, new)?.is_some())
+        Ok(self.all().swap_record(&name(key), old, new)?.is_some())
     }
 
     pub fn remove_task_record(&self, key: &Key) -> Result<(), SqlError> {
-        self.remove_record(&name(key))
+        self.all().remove_record(&name(key))
     }
 }
 

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 
 use orama_protocol::update::Release;
 
+use super::subject::{self, Has};
 use super::{Cells, Registry};
 use crate::clients::sql::{SqlError, Statement};
 
@@ -91,7 +92,7 @@ impl Rollout {
     }
 }
 
-impl Registry {
+impl<Tables: Has<subject::Updates>> Registry<Tables> {
     pub fn rollout(&self) -> Result<Rollout, SqlError> {
         let row = self.query("SELECT leases, paused FROM update_rollout", vec![])?.into_iter().next();
         let mut cells = Cells::new(
@@ -116,7 +117,7 @@ impl Registry {
             let (version, stopped_at) = (cells.text()?, cells.integer()?);
             Ok((release, Stop { version, stopped_at, why: cells.optional_text()? }))
         })?;
-        Ok(Rollout { revision, paused, leases, heard, stops, begins: self.begins()? })
+        Ok(Rollout { revision, paused, leases, heard, stops, begins: self.all().begins()? })
     }
 
     /// Mesh addresses of nodes that are down for an update, or not known to be well again.

@@ -95,7 +95,7 @@ impl Roles {
         let mut terminated = signal(SignalKind::terminate()).map_err(StartError::Serve)?;
         let mut interrupted = signal(SignalKind::interrupt()).map_err(StartError::Serve)?;
         let own = SocketAddrV4::new(self.site.config.overlay.address, self.site.port);
-        let election = self.is_elected.then(|| Election { registry: Arc::clone(&self.site.registry), own });
+        let election = self.is_elected.then(|| Election { registry: self.site.registry.limited(), own });
         let task = self.site.tasks.add(Task::new("leader-lease", CYCLE_POLICY));
         Ok(spawn("roles", async move {
             let (terms, ended) = (Terms::default(), Cell::new(Ok(())));

@@ -118,7 +118,7 @@ impl Site {
 
     /// Starts a leader's background loops on this thread.
     pub fn run(&self, wiring: &Wiring) -> Vec<JoinHandle<()>> {
-        let (registry, certificates) = (wiring.registry.clone(), self.identity.certificates.clone());
+        let (registry, certificates) = (wiring.registry.limited(), self.identity.certificates.clone());
         let (services, alarms) = (self.services.clone(), wiring.named_alarms.clone());
         let renewal = Arc::new(Renewal { registry, certificates, services, alarms });
         let mut loops = vec![self.tasks.forever("certificates", move || renewal.clone().run())];

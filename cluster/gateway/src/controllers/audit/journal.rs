@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::clients::sql::SqlError;
 use crate::data_folder;
-use crate::registry::Registry;
+use crate::registry::{Has, Registry, subject};
 
 const FILE: &str = "audit-journal.json";
 /// Commands that may wait. More are refused, as none is carried out unlogged.
@@ -67,7 +67,7 @@ impl Journal {
     }
 
     /// Moves the waiting commands into the audit log, oldest first. Blocks.
-    pub fn merge(&self, registry: &Registry) -> Result<(), SqlError> {
+    pub fn merge(&self, registry: &Registry<impl Has<subject::Audit>>) -> Result<(), SqlError> {
         loop {
             let (first, may_be_running) = {
                 let last = self.lock();

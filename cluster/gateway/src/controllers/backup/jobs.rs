@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::Receiver;
 
 use super::Backups;
+use super::Tables;
 use super::job::{Cancel, Job, on_thread};
 use super::recovery;
 use super::restore::{self, Session};
@@ -74,7 +75,7 @@ struct Restoring {
 }
 
 pub struct BackupJobs {
-    registry: Arc<Registry>,
+    registry: Arc<Registry<Tables>>,
     config: Arc<Config>,
     backups: Arc<Backups>,
     alarms: Arc<NamedAlarms>,
@@ -101,7 +102,7 @@ impl Drop for Leading {
 
 impl BackupJobs {
     pub fn new(
-        registry: Arc<Registry>,
+        registry: Arc<Registry<Tables>>,
         config: Arc<Config>,
         backups: Arc<Backups>,
         alarms: Arc<NamedAlarms>,

@@ -11,6 +11,7 @@ use orama_protocol::backup::FILES_PIECE_BYTES;
 use orama_protocol::service_data::{AGENT_MOVE_PATH, MoveRequest};
 use tokio::sync::mpsc::Receiver;
 
+use super::Tables;
 use super::job::{Cancel, Job};
 use crate::clients::agents::Agents;
 use crate::clients::backup::{Endpoint, LONG_PATIENCE};
@@ -19,7 +20,7 @@ use crate::registry::{Blocking as _, Registry};
 
 /// The result is the number of bytes that the source has sent.
 pub async fn relay_move(
-    registry: &Arc<Registry>,
+    registry: &Arc<Registry<Tables>>,
     config: &Config,
     agents: &Agents,
     request: MoveRequest,

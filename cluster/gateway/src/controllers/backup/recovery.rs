@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Tables;
 use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::config::Config;
 use crate::node::Role;
@@ -16,26 +17,26 @@ const NAMED_MAX: usize = 3;
 pub type Files = BTreeMap<String, Option<String>>;
 
 /// Call this before the registry is dumped, so that a change in between counts as not saved.
-pub fn current(registry: &Registry) -> Result<Files, SqlError> {
+pub fn current(registry: &Registry<Tables>) -> Result<Files, SqlError> {
     let mut copies = registry.recovery_copies()?;
     let nodes = default_if_damaged(registry.nodes())?.into_iter().filter(|node| node.role == Role::Agent);
     let file = |key: String| (key.clone(), copies.remove(&key).map(|copy| copy.operator_key));
     Ok(nodes.map(|node| node.public_key).map(file).collect())
 }
 
-fn saved(registry: &Registry) -> Result<Option<Files>, SqlError> {
+fn saved(registry: &Registry<Tables>) -> Result<Option<Files>, SqlError> {
     default_if_damaged(registry.record(RECORD))
 }
 
 /// Records that the owner has a backup with these files.
-pub fn note_saved(registry: &Registry, files: &Files) -> Result<(), SqlError> {
+pub fn note_saved(registry: &Registry<Tables>, files: &Files) -> Result<(), SqlError> {
     if saved(registry)?.as_ref() == Some(files) { Ok(()) } else { registry.set_record(RECORD, files) }
 }
 
 /// The text of the alarm. A cluster without a backup key or any backup has none. If it has a backup key but no record, as in a
 /// registry that release 0.5 stored, its backups are assumed to have today's files.
 pub fn outdated(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     config: &Config,
     (has_key, is_key_outdated): (bool, bool),
 ) -> Result<Option<String>, SqlError> {

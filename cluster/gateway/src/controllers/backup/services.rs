@@ -16,6 +16,7 @@ use orama_protocol::agent::Status;
 use orama_protocol::backup::{Declared, FILES_FORMAT, REGISTRY_PART, split_part};
 
 pub(crate) use self::homes::Home;
+use super::Tables;
 use crate::clients::agents::Agents;
 use crate::clients::backup::Endpoint;
 use crate::clients::backup::files::Folder;
@@ -74,11 +75,11 @@ pub struct Services {
 
 impl Services {
     pub async fn survey(
-        registry: &Arc<Registry>,
+        registry: &Arc<Registry<Tables>>,
         agents: &Agents,
         own: Ipv4Addr,
     ) -> std::result::Result<Self, SqlError> {
-        let read = |registry: &Registry| {
+        let read = |registry: &Registry<Tables>| {
             // A restore does not need them, and a backup reads them again.
             let settings = default_if_damaged(registry.settings())?;
             let roles = (settings, registry.workers()?);

@@ -20,6 +20,7 @@ use sha2::{Digest as _, Sha256};
 use ureq::tls::RootCerts;
 
 use super::Backups;
+use super::Tables;
 use super::export::Export;
 use super::job::Job;
 use super::recovery;
@@ -42,14 +43,14 @@ fn missing(what: &str) -> Error {
     Error::new(ErrorKind::ResourceBusy, what)
 }
 
-pub fn keys(registry: &Registry) -> Result<ClusterKeys> {
+pub fn keys(registry: &Registry<Tables>) -> Result<ClusterKeys> {
     let secret = registry.cluster_secret().map_err(Error::other)?;
     ClusterKeys::derive(&Redacted::new(ClusterSecret::of(secret.expose()).current().to_owned()))
 }
 
 /// `key` is the backup key in force, if there is one.
 pub fn plan(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     settings: &Settings,
     key: Option<&Key>,
 ) -> std::result::Result<Plan, SqlError> {
@@ -72,7 +73,7 @@ pub fn plan(
 
 /// Changes the stored history, which the loop and a running job both write, and returns the result.
 pub fn update(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     settings: &Settings,
     change: impl Fn(&mut History),
 ) -> std::result::Result<History, SqlError> {
@@ -95,15 +96,15 @@ pub fn update(
 }
 
 /// Call this before a restore changes any data.
-pub fn note_restore(registry: &Registry) -> std::result::Result<(), SqlError> {
+pub fn note_restore(registry: &Registry<Tables>) -> std::result::Result<(), SqlError> {
     registry.set_record(RESTORED_AT, &now())
 }
 
-pub fn history(registry: &Registry, settings: &Settings) -> std::result::Result<History, SqlError> {
+pub fn history(registry: &Registry<Tables>, settings: &Settings) -> std::result::Result<History, SqlError> {
     Ok(History::of(default_if_damaged(registry.record(RECORD))?, &settings.url(), now()))
 }
 
-fn settings(registry: &Registry) -> Result<Settings> {
+fn settings(registry: &Registry<Tables>) -> Result<Settings> {
     let settings = registry.settings().map_err(Error::other)?.backup;
     settings
         .ok_or_else(|| missing("the settings name no bucket; add [backup] with `orama config apply FILE`"))
@@ -124,7 +125,7 @@ pub struct Key {
 }
 
 impl Key {
-    pub fn read(registry: &Registry, config: &Config) -> Result<Self> {
+    pub fn read(registry: &Registry<Tables>, config: &Config) -> Result<Self> {
         let none = || missing("the cluster has no backup key; run `orama backup init`");
         let statement = registry.statement(BackupKey::KIND).map_err(Error::other)?.ok_or_else(none)?;
         let body: BackupKey = orama_config::statement::body(&statement).map_err(|_| none())?;
@@ -146,7 +147,7 @@ impl Key {
     }
 }
 
-pub fn list(registry: &Registry, config: &Config) -> Result<BackupList> {
+pub fn list(registry: &Registry<Tables>, config: &Config) -> Result<BackupList> {
     let owner = match registry.current_owner(config.owner).map_err(Error::other)? {
         Some(owner) => owner,
         None => Key::read(registry, config)?.owner,
@@ -166,7 +167,7 @@ pub enum Cause {
 
 pub fn back_up(
     job: &Job,
-    registry: &Registry,
+    registry: &Registry<Tables>,
     config: &Config,
     backups: &Backups,
     services: Result<Services>,

@@ -8,7 +8,7 @@ use orama_protocol::agent::{ServiceState, Status};
 use serde::{Deserialize, Serialize};
 
 use crate::clients::sql::SqlError;
-use crate::registry::{Node, Registry};
+use crate::registry::{Has, Node, Registry, subject};
 
 pub const RECORD: &str = "disruption_leases";
 /// A command that shows no effect for this long was lost. A shutdown shows at once.
@@ -70,7 +70,7 @@ impl Lease {
     }
 
     /// Blocks.
-    pub fn release(self, registry: &Registry) -> Result<(), SqlError> {
+    pub fn release(self, registry: &Registry<impl Has<subject::Records>>) -> Result<(), SqlError> {
         let Some(number) = self.number else { return Ok(()) };
         let without = |leases: Option<Leases>| {
             let mut leases = leases.unwrap_or_default();

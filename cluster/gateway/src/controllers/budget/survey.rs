@@ -15,6 +15,7 @@ use orama_protocol::keys::RETURN_STEPS;
 use orama_protocol::peers::CustodyStatus;
 use orama_protocol::states::Keeper;
 
+use super::Tables;
 use super::lease::{ANSWERS_EXPIRE, Disruption, Lease, Leases, Progress, RECORD};
 use super::member::{Look, Member};
 use super::{BudgetError, sites, voters};
@@ -55,7 +56,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    pub(super) fn read(registry: &Registry) -> Result<Self, SqlError> {
+    pub(super) fn read(registry: &Registry<Tables>) -> Result<Self, SqlError> {
         // First: everything else is at least as new.
         let stored = registry.record_text(RECORD)?;
         let leases = stored.as_deref().map_or_else(Leases::default, |text| {
@@ -123,7 +124,7 @@ impl Survey {
     /// Takes a lease, unless another was granted or released since the registry was read. Blocks.
     pub fn take(
         &mut self,
-        registry: &Registry,
+        registry: &Registry<Tables>,
         node: &Node,
         disruption: &Disruption,
         force: bool,
@@ -267,7 +268,7 @@ impl Survey {
     /// With these answers; other nodes were not asked.
     #[cfg(test)]
     pub fn of_statuses(
-        registry: &Registry,
+        registry: &Registry<Tables>,
         statuses: impl Iterator<Item = (String, Status)>,
         now: i64,
     ) -> Self {

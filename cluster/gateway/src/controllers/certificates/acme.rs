@@ -26,7 +26,7 @@ use x509_parser::extensions::ParsedExtension;
 use super::resolver::{Certificates, Holder, PublicCertificateError};
 use crate::clients::internet;
 use crate::registry::sites::Issuer;
-use crate::registry::{Blocking as _, Registry};
+use crate::registry::{Blocking as _, Has, Registry, subject};
 
 /// For the authority's part of an order: the operator's command waits 60 s.
 pub const ORDER_LIMIT: Duration = Duration::from_secs(50);
@@ -96,7 +96,7 @@ pub async fn open_account(request: AcmeRequest) -> Result<Redacted, AcmeError> {
 
 /// Opens an account and orders the first certificate. Nothing changes unless there is one in the end.
 pub async fn subscribe(
-    registry: &Arc<Registry>,
+    registry: &Arc<Registry<impl Has<subject::Owner> + Has<subject::Sites>>>,
     certificates: &Arc<Certificates>,
     holder: Holder,
     request: AcmeRequest,
@@ -120,7 +120,7 @@ pub async fn subscribe(
 
 /// The caller holds `certificates.changing`.
 pub async fn obtain(
-    registry: &Arc<Registry>,
+    registry: &Arc<Registry<impl Has<subject::Owner> + Has<subject::Sites>>>,
     certificates: &Arc<Certificates>,
     wanted: &Wanted<'_>,
     subscription: Redacted,

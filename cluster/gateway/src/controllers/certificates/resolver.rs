@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use crate::clients::sql::SqlError;
-use crate::registry::Registry;
+use crate::registry::{Has, Registry, subject};
 
 /// What an ACME authority names in TLS when it wants to see a proof.
 pub const ACME_PROTOCOL: &[u8] = b"acme-tls/1";
@@ -175,7 +175,11 @@ impl Certificates {
             .collect()
     }
 
-    pub fn remove(&self, registry: &Registry, name: &str) -> Result<(), SqlError> {
+    pub fn remove(
+        &self,
+        registry: &Registry<impl Has<subject::Owner> + Has<subject::Sites>>,
+        name: &str,
+    ) -> Result<(), SqlError> {
         registry.remove_site_certificate(name).map(|()| drop(lock(&self.of_services).remove(name)))
     }
 
@@ -201,7 +205,7 @@ impl Certificates {
     /// Shown from now on, here and by every other gateway.
     pub fn install(
         &self,
-        registry: &Registry,
+        registry: &Registry<impl Has<subject::Owner> + Has<subject::Sites>>,
         (holder, given): (Holder, &GivenCertificate),
         subscription: Option<Redacted>,
     ) -> Result<PublicCertificate, PublicCertificateError> {
@@ -230,7 +234,10 @@ impl Certificates {
     }
 
     /// Takes up what the registry has, and returns the certificate of the gateways' public name.
-    pub fn load(&self, registry: &Registry) -> Result<Option<PublicCertificate>, PublicCertificateError> {
+    pub fn load(
+        &self,
+        registry: &Registry<impl Has<subject::Owner> + Has<subject::Sites>>,
+    ) -> Result<Option<PublicCertificate>, PublicCertificateError> {
         for (name, text) in registry.site_certificates()? {
             if lock(&self.of_services).get(&name).is_none_or(|(known, _)| *known != text) {
                 match self.read(&text) {

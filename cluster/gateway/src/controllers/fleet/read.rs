@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::finalize::Finalization;
 
+use super::Tables;
 use crate::clients::sql::SqlError;
 use crate::controllers::last_seen::LastSeen;
 use crate::registry::prefetch::ReadSet;
@@ -31,11 +32,15 @@ pub struct Read {
 }
 
 impl Read {
-    pub fn all(registry: &Registry, expected: &ReadSet, last_seen: &LastSeen) -> Result<Self, SqlError> {
+    pub fn all(
+        registry: &Registry<Tables>,
+        expected: &ReadSet,
+        last_seen: &LastSeen,
+    ) -> Result<Self, SqlError> {
         registry.read_together(expected, |registry| Self::each(registry, last_seen))
     }
 
-    fn each(registry: &Registry, last_seen: &LastSeen) -> Result<Self, SqlError> {
+    fn each(registry: &Registry<Tables>, last_seen: &LastSeen) -> Result<Self, SqlError> {
         let nodes = registry.nodes()?;
         Ok(Self {
             seen: last_seen.of(registry, &nodes)?,

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use orama_protocol::peers::{CustodyHolder, Dismissal, PEERS_MAX, PeerList};
 use orama_protocol::sites::Placement;
 
+use super::Tables;
 use super::list::{Everybody, OwnHost, TooMany};
 use crate::authority::Authority;
 use crate::clients::sql::SqlError;
@@ -35,7 +36,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn read(registry: &Registry, control_plane: ControlPlane) -> Result<Self, SqlError> {
+    pub fn read(registry: &Registry<Tables>, control_plane: ControlPlane) -> Result<Self, SqlError> {
         let authority = registry.authority(control_plane)?;
         let (revision, enrolling) = (registry.peers_revision()?, registry.is_enrolling(now())?);
         let leaving = registry.leaving()?;

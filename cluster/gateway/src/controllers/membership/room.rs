@@ -9,7 +9,7 @@ use crate::clients::sql::SqlError;
 use crate::clients::status;
 use crate::config::{Config, Overlay};
 use crate::overlay::Network;
-use crate::registry::{Custodies, Node, Registry, Role};
+use crate::registry::{Custodies, Has, Node, Registry, Role, subject};
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NoRoom {
@@ -44,12 +44,16 @@ pub struct Room {
 }
 
 impl Room {
-    pub fn read(registry: &Registry, config: &Config, own: Option<OwnInterface>) -> Result<Self, SqlError> {
+    pub fn read(
+        registry: &Registry<impl Has<subject::Nodes> + Has<subject::Membership> + Has<subject::Owner>>,
+        config: &Config,
+        own: Option<OwnInterface>,
+    ) -> Result<Self, SqlError> {
         Self::of(registry, config.overlay, own)
     }
 
     pub(super) fn of(
-        registry: &Registry,
+        registry: &Registry<impl Has<subject::Nodes> + Has<subject::Membership> + Has<subject::Owner>>,
         overlay: Overlay,
         own: Option<OwnInterface>,
     ) -> Result<Self, SqlError> {

@@ -11,6 +11,7 @@ use orama_protocol::roles::Roles;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, Body as _};
 use orama_protocol::states::NodePhase;
 
+use super::Tables;
 use super::book::Outcome;
 use super::list;
 use super::seen::{Seen, Visits};
@@ -32,7 +33,7 @@ const OUTBID_BY: u64 = 3600;
 
 /// A node that reports the list's revision is sent it only if it is due to be repeated.
 pub async fn visit(
-    registry: &Arc<Registry>,
+    registry: &Arc<Registry<Tables>>,
     agents: &Agents,
     node: &Node,
     list: Result<PeerList, list::TooMany>,
@@ -67,7 +68,7 @@ pub async fn visit(
 
 /// Prepares a node for a list that a command sends between visits, which may be its first. A failure does not hold
 /// back that list, since it shuts out a removed node.
-pub(super) async fn prepare(registry: &Arc<Registry>, agents: &Agents, node: &Node, visits: &Visits) {
+pub(super) async fn prepare(registry: &Arc<Registry<Tables>>, agents: &Agents, node: &Node, visits: &Visits) {
     if matches!(visits.of(&node.node_id), Some(Seen::Shown { revision: 1.., .. })) {
         return;
     }
@@ -80,9 +81,13 @@ pub(super) async fn prepare(registry: &Arc<Registry>, agents: &Agents, node: &No
 /// A new control-plane node starts its services with its first list, so it must know by then which of them run
 /// elsewhere, and which nodes to ask for their homes. A worker starts none without the settings. A refusal does not hold
 /// back the list, since the node would then never join.
-async fn send_statements(registry: &Arc<Registry>, agents: &Agents, node: &Node) -> Result<(), String> {
+async fn send_statements(
+    registry: &Arc<Registry<Tables>>,
+    agents: &Agents,
+    node: &Node,
+) -> Result<(), String> {
     let node_id = node.node_id.clone();
-    let read = move |registry: &Registry| {
+    let read = move |registry: &Registry<Tables>| {
         let mut statements = Vec::new();
         // The changes of owner go first, since the node verifies the roles and settings with the current owner's key.
         for kind in [orama_wallet::owner::KIND, Roles::KIND, Document::KIND] {

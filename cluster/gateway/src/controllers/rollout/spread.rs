@@ -13,6 +13,7 @@ use orama_protocol::agent::Status;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::sites::Placement;
 
+use super::Tables;
 use crate::clients::backup::Endpoint;
 use crate::clients::backup::ipfs::Peer;
 use crate::clients::sql::SqlError;
@@ -102,7 +103,7 @@ pub struct Spread {
 impl Spread {
     /// The sites and services of the nodes that answer and are not on their way down.
     pub fn read(
-        registry: &Registry,
+        registry: &Registry<Tables>,
         runs: &BTreeMap<String, Runs>,
         mut pins: Pins,
     ) -> Result<Self, SqlError> {

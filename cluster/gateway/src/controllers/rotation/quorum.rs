@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use orama_protocol::quorum::Quorum;
 use orama_protocol::rotate::STILL_VOTES;
 
+use super::Tables;
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
 use crate::clients::status;
@@ -25,7 +26,7 @@ struct View {
 
 /// `staying` are the nodes that get new secrets.
 pub(super) async fn obstacle(
-    registry: &Arc<Registry>,
+    registry: &Arc<Registry<Tables>>,
     agents: &Agents,
     staying: &[Node],
 ) -> Result<Option<String>, SqlError> {

@@ -11,6 +11,7 @@ use orama_protocol::finalize::{
 use orama_protocol::statement::ClusterStatements;
 use orama_release::version::compare;
 
+use super::Tables;
 use crate::clients::agents::Agents;
 use crate::clients::sql::SqlError;
 use crate::registry::{Blocking as _, Node, Registry};
@@ -19,7 +20,7 @@ use crate::registry::{Blocking as _, Node, Registry};
 type Step = (FinalizeCommand, Vec<String>);
 
 pub(super) async fn advance(
-    registry: &Arc<Registry>,
+    registry: &Arc<Registry<Tables>>,
     agents: &Agents,
     nodes: &[Node],
     mut state: ClusterStatements,

@@ -10,6 +10,7 @@ use orama_keyshare::printable;
 use orama_protocol::statement::OwnerStatement;
 
 use super::SubmitError;
+use super::Tables;
 use crate::registry::{Leave, Registry, only_data_record};
 
 /// The ids of the nodes whose leave is being checked, and is not in the registry yet.
@@ -39,7 +40,7 @@ impl PendingLeaves {
 /// Fails if `offered` names a leaving or removed node as a new home or as the target of a new move. `held` is the
 /// current statement of the settings. The caller must hold the lock [`Registry::deciding`]. This call blocks.
 pub(super) fn check(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     pending: &PendingLeaves,
     held: Option<&OwnerStatement>,
     offered: &OwnerStatement,
@@ -65,7 +66,7 @@ pub(super) fn check(
 
 /// Returns why the node cannot take a service's data. `record` is absent for the target of a move that begins.
 fn obstacle(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     node_id: &str,
     is_pending: bool,
     record: Option<&Home>,

@@ -7,6 +7,7 @@ use orama_protocol::statement::OwnerStatement;
 use serde::{Deserialize, Serialize};
 
 use super::SubmitError;
+use super::Tables;
 use crate::clients::sql::default_if_damaged;
 use crate::registry::Registry;
 
@@ -24,7 +25,7 @@ struct Pause {
 
 /// `verdict` is what the rules of statements say about `offered`, beside the current settings `held`. This call blocks.
 pub(super) fn check(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     [held, offered]: [&OwnerStatement; 2],
     verdict: &Result<Taken, Refusal>,
     now: i64,

@@ -10,13 +10,14 @@ use orama_wallet::owner::{KIND, Owner, SEPARATOR};
 use orama_wallet::statement::{Appointment, Certificate, Dismissal};
 
 use super::SubmitError;
+use super::Tables;
 use crate::authority::admission;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::registry::Registry;
 
 /// Admissions of members, dismissals and the latest statements. Open invites are left out, and lapse.
-fn for_nodes(registry: &Registry) -> Result<Vec<SignedText>, SqlError> {
+fn for_nodes(registry: &Registry<Tables>) -> Result<Vec<SignedText>, SqlError> {
     let (admissions, mut texts) = (registry.admissions()?, Vec::new());
     let cluster = admissions.cluster.clone().unwrap_or_default();
     for node in registry.nodes()? {
@@ -46,7 +47,7 @@ fn for_nodes(registry: &Registry) -> Result<Vec<SignedText>, SqlError> {
 }
 
 /// Everything that the nodes, and the gateways with this certificate, rely on. Blocks.
-pub fn signed_texts(registry: &Registry, certificate: [u8; 32]) -> Result<Vec<SignedText>, SqlError> {
+pub fn signed_texts(registry: &Registry<Tables>, certificate: [u8; 32]) -> Result<Vec<SignedText>, SqlError> {
     let mut texts = for_nodes(registry)?;
     let text = Certificate(certificate).to_string();
     texts.extend(registry.certificate_signature()?.map(|signature| SignedText { text, signature }));
@@ -60,7 +61,7 @@ pub fn signed_texts(registry: &Registry, certificate: [u8; 32]) -> Result<Vec<Si
 
 /// Refuses a succession that would void something the nodes rely on, as one does that was drafted before it was signed.
 pub(super) fn check(
-    registry: &Registry,
+    registry: &Registry<Tables>,
     authority: &Authority,
     statement: &OwnerStatement,
 ) -> Result<(), SubmitError> {

@@ -13,6 +13,7 @@ use orama_policy::TASKS_MAX;
 use orama_protocol::statement::Body as _;
 use orama_protocol::tasks::{AGENT_TASKS_PATH, NodeTask, NodeTasks, Placement, is_name};
 
+use super::Tables;
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::sql::SqlError;
 use crate::registry::tasks::Key;
@@ -51,7 +52,7 @@ async fn ask(agents: &Agents, node: &Node) -> Option<NodeTasks> {
 impl Survey {
     /// With `only`, it asks those nodes and the control plane.
     pub async fn take(
-        registry: &Arc<Registry>,
+        registry: &Arc<Registry<Tables>>,
         agents: &Agents,
         own: Ipv4Addr,
         only: Option<BTreeSet<String>>,

@@ -5,15 +5,16 @@ use std::collections::BTreeMap;
 
 use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::registry::Registry;
+use crate::registry::subject::{self, Has};
 
 const RECORD: &str = "backup_times";
 /// Twice the parts of one backup. The oldest are dropped, so that the parts of former nodes do not pile up.
 const PARTS_MAX: usize = 1000;
 
-impl Registry {
+impl<Tables: Has<subject::Backup>> Registry<Tables> {
     /// By the name of the part, when the backup that saved it began, in Unix seconds.
     pub fn backup_times(&self) -> Result<BTreeMap<String, i64>, SqlError> {
-        Ok(default_if_damaged(self.record(RECORD))?.unwrap_or_default())
+        Ok(default_if_damaged(self.all().record(RECORD))?.unwrap_or_default())
     }
 
     /// Only the leader's one backup job calls this, so there is no second writer.
@@ -26,6 +27,6 @@ impl Registry {
         }
         let mut times = Vec::from_iter(times);
         times.sort_by_key(|(_, at)| Reverse(*at));
-        self.set_record(RECORD, &BTreeMap::from_iter(times.into_iter().take(PARTS_MAX)))
+        self.all().set_record(RECORD, &BTreeMap::from_iter(times.into_iter().take(PARTS_MAX)))
     }
 }
