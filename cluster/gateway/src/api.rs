@@ -57,7 +57,7 @@ use orama_protocol::errors::ErrorCode;
 
 pub use access::Access;
 pub(crate) use degraded::{Fallback, dispatch};
-pub use error::ApiError;
+use error::ApiError;
 pub(crate) use local::Local;
 pub(crate) use local::tasks;
 pub(crate) use middleware::count;
@@ -98,7 +98,7 @@ pub fn public(config: &mut web::ServiceConfig) {
 }
 
 /// Configures the loopback listener.
-pub fn local(config: &mut web::ServiceConfig) {
+pub(crate) fn local(config: &mut web::ServiceConfig) {
     let routes = [
         ("POST", "/v1/node/health", web::post().to(local::health)),
         ("GET", "/healthz", web::get().to(local::alive)),

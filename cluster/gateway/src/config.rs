@@ -12,7 +12,8 @@ use serde::Deserialize;
 
 use crate::node::Node;
 use crate::overlay::Network;
-pub use updates::{Rules, UpdatesForm};
+pub(crate) use updates::Rules;
+use updates::UpdatesForm;
 
 /// Largest configuration file, bytes.
 const FILE_LIMIT_BYTES: u64 = 64 * 1024;
@@ -326,7 +327,7 @@ impl Config {
         })
     }
 
-    pub fn control_plane(&self) -> ControlPlane {
+    pub(crate) fn control_plane(&self) -> ControlPlane {
         match self.mesh {
             Some(Mesh { endpoint: None, .. }) => ControlPlane::SelfHosted,
             Some(Mesh { endpoint: Some(endpoint), .. }) => ControlPlane::External { endpoint },

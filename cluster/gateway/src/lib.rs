@@ -30,21 +30,20 @@ pub mod config;
 mod data_folder;
 pub mod listener;
 mod node;
-pub mod overlay;
+mod overlay;
 pub mod token;
 
 pub use clients::mesh;
 pub use config::Config;
-pub use controllers::enrollment::node_config;
+pub use controllers::admin_key;
+pub use controllers::enrollment::GUARDIANS_NEEDED;
 pub use controllers::membership::room;
-pub use controllers::{admin_key, enrollment};
-pub use registry::invite;
+pub use node::{mesh_peer, well_formed_public_key};
 pub use server::{Running, StartError, open_registry, start};
 
-/// The SQL stores and their schema.
+/// The SQL stores.
 pub mod store {
     pub use crate::clients::sql::{Row, Sql, SqlError, Statement, Value, rqlite, sqlite};
-    pub use crate::registry::copy::{CopyError, copy};
+    pub use crate::registry::copy::copy;
     pub use crate::registry::migrate::migrate;
-    pub use crate::registry::schema::{ADDITIONS, MIGRATIONS};
 }

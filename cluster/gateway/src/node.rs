@@ -8,7 +8,7 @@ use orama_protocol::Redacted;
 use orama_protocol::mesh_control::MeshPeer;
 
 /// Seconds between keepalives, so that a node behind NAT stays reachable.
-pub const KEEPALIVE_SECONDS: u16 = 25;
+pub(crate) const KEEPALIVE_SECONDS: u16 = 25;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -60,7 +60,7 @@ pub fn well_formed_public_key(key: &str) -> bool {
 #[cfg(test)]
 impl Node {
     /// An enrolled node at 10.0.0.`last`.
-    pub fn example(last: u8) -> Self {
+    pub(crate) fn example(last: u8) -> Self {
         Self {
             node_id: format!("node-10.0.0.{last}"),
             wg_ip: Ipv4Addr::new(10, 0, 0, last),

@@ -23,22 +23,22 @@ pub enum NetworkError {
 }
 
 impl Network {
-    pub fn prefix(self) -> u8 {
+    pub(crate) fn prefix(self) -> u8 {
         self.0.prefix_len()
     }
 
     /// The last host address. No node gets it: nodes with a recovery key know their operator's machine under it.
-    pub fn operators(self) -> Ipv4Addr {
+    pub(crate) fn operators(self) -> Ipv4Addr {
         Ipv4Addr::from_bits(self.0.broadcast().to_bits() - 1)
     }
 
     /// Whether the address can be given to a host: inside, and neither the network nor the broadcast address.
-    pub fn has_host(self, address: Ipv4Addr) -> bool {
+    pub(crate) fn has_host(self, address: Ipv4Addr) -> bool {
         self.0.contains(&address) && address != self.0.network() && address != self.0.broadcast()
     }
 
     /// The lowest host address that is not taken.
-    pub fn lowest_free(self, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
+    pub(crate) fn lowest_free(self, taken: &BTreeSet<Ipv4Addr>) -> Option<Ipv4Addr> {
         self.0.hosts().find(|address| !taken.contains(address))
     }
 }

@@ -5,12 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use orama_gateway::enrollment::attempt::{GUARDIANS_NEEDED, mesh_peer};
-use orama_gateway::enrollment::code::well_formed_public_key;
 use orama_gateway::mesh::{MeshControl, OwnInterface};
 use orama_gateway::registry::{Leave, Node, NodeKey, Role};
 use orama_gateway::room::{NoRoom, Room};
-use orama_gateway::{Config, open_registry};
+use orama_gateway::{Config, GUARDIANS_NEEDED, mesh_peer, open_registry, well_formed_public_key};
 use orama_mesh::control::Client;
 use orama_protocol::Redacted;
 

@@ -1,6 +1,6 @@
 //! Bearer tokens: how they are made, read from a request and compared. Text is kept in `Redacted` throughout.
 
-pub use base16ct::lower::encode_string as hex;
+pub(crate) use base16ct::lower::encode_string as hex;
 use orama_protocol::Redacted;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -36,12 +36,12 @@ pub(crate) fn is_hex(text: &str, digits: usize) -> bool {
 }
 
 /// Compares two digests in constant time.
-pub fn same_digest(left: &str, right: &str) -> bool {
+pub(crate) fn same_digest(left: &str, right: &str) -> bool {
     left.as_bytes().ct_eq(right.as_bytes()).into()
 }
 
 /// The token of `Authorization: Bearer <token>`; the scheme is case-insensitive (RFC 9110, 11.1).
-pub fn bearer(authorization: &str) -> Option<Redacted> {
+pub(crate) fn bearer(authorization: &str) -> Option<Redacted> {
     let (scheme, token) = authorization.split_once(' ')?;
     let token = token.trim();
     (scheme.eq_ignore_ascii_case("bearer") && !token.is_empty()).then(|| Redacted::new(token.to_owned()))

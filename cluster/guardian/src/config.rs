@@ -33,9 +33,9 @@ pub struct Config {
 }
 
 /// How long an owner may be silent before it is absent.
-pub const WINDOW_DEFAULT: Duration = Duration::from_secs(15 * 60);
+pub(crate) const WINDOW_DEFAULT: Duration = Duration::from_secs(15 * 60);
 /// How long shares are held down.
-pub const HOLD_DOWN_DEFAULT: Duration = Duration::from_secs(10 * 60);
+pub(crate) const HOLD_DOWN_DEFAULT: Duration = Duration::from_secs(10 * 60);
 
 /// Where the secrets are kept.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -77,7 +77,7 @@ impl SecretName {
     }
 
     /// Whether a disk opens with it, so that its release is watched over.
-    pub fn is_of_disk_key(&self) -> bool {
+    pub(crate) fn is_of_disk_key(&self) -> bool {
         self.0.starts_with(DISK_KEY_PREFIX)
     }
 }

@@ -130,14 +130,14 @@ impl Header {
     }
 
     /// Whether a file of this many bytes can hold the secret that the header announces.
-    pub fn check_length(&self, header_bytes: usize, file_bytes: u64) -> Result<(), RecordError> {
+    pub(crate) fn check_length(&self, header_bytes: usize, file_bytes: u64) -> Result<(), RecordError> {
         let share_line = 6 + self.share_bytes.div_ceil(3) * 4 + 1;
         let expected = (header_bytes + share_line + CHECKSUM_LINE_BYTES) as u64;
         if file_bytes == expected { Ok(()) } else { Err(RecordError::Length) }
     }
 
     /// Whether the file lies where it belongs.
-    pub fn check_place(&self, identity: &Identity, name: &SecretName) -> Result<(), RecordError> {
+    pub(crate) fn check_place(&self, identity: &Identity, name: &SecretName) -> Result<(), RecordError> {
         if self.identity == *identity && self.name == *name { Ok(()) } else { Err(RecordError::Misplaced) }
     }
 }

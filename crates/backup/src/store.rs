@@ -2,10 +2,10 @@
 
 use std::io::{Read, Result};
 
-pub const BACKUPS: &str = "backups/";
-pub const MANIFEST: &str = "manifest.json";
+pub(crate) const BACKUPS: &str = "backups/";
+pub(crate) const MANIFEST: &str = "manifest.json";
 /// The start of a backup's id; the first eight digits of the cluster's id and the milliseconds follow.
-pub const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
+pub(crate) const ID_TIME: &str = "%Y%m%dT%H%M%SZ";
 
 pub trait Source {
     /// Calls `each` with every key that starts with `prefix`, in no particular order.
@@ -28,7 +28,7 @@ pub fn backup_key(id: &str, file: &str) -> String {
 }
 
 /// The backup id and the file name in a key.
-pub fn split_backup_key(key: &str) -> Option<(&str, &str)> {
+pub(crate) fn split_backup_key(key: &str) -> Option<(&str, &str)> {
     let (id, file) = key.strip_prefix(BACKUPS)?.split_once('/')?;
     is_id(id).then_some((id, file))
 }
@@ -38,7 +38,7 @@ fn is_id(id: &str) -> bool {
 }
 
 /// The time in a backup's id, in seconds since the epoch.
-pub fn time_of(id: &str) -> Option<i64> {
+pub(crate) fn time_of(id: &str) -> Option<i64> {
     let (time, _) = id.split_once('-').filter(|_| is_id(id))?;
     let time = jiff::civil::DateTime::strptime(ID_TIME, time).ok()?;
     Some(jiff::tz::Offset::UTC.to_timestamp(time).ok()?.as_second())
@@ -50,16 +50,16 @@ pub fn began(id: &str, cluster_id: &str) -> Option<i64> {
     time_of(id)
 }
 
-pub fn content_prefix(cluster_id: &str) -> String {
+pub(crate) fn content_prefix(cluster_id: &str) -> String {
     format!("content/{cluster_id}/")
 }
 
-pub fn content_key(cluster_id: &str, name: u128) -> String {
+pub(crate) fn content_key(cluster_id: &str, name: u128) -> String {
     format!("{}{name:032x}.age", content_prefix(cluster_id))
 }
 
 /// The name in a key of [`content_key`].
-pub fn content_name(key: &str) -> Option<u128> {
+pub(crate) fn content_name(key: &str) -> Option<u128> {
     parse_name(key.rsplit_once('/')?.1.strip_suffix(".age")?)
 }
 

@@ -23,7 +23,7 @@ pub use server::{
 
 /// How long sent bytes may stay unacknowledged before the kernel ends the connection, milliseconds. actix has no
 /// timeout for a client that does not read its answer.
-pub const SEND_TIMEOUT_MILLISECONDS: u32 = 20_000;
+pub(crate) const SEND_TIMEOUT_MILLISECONDS: u32 = 20_000;
 
 /// A listening socket with our bounds.
 pub fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {

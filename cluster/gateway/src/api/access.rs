@@ -23,7 +23,7 @@ pub enum Access {
 }
 
 /// No order is carried out before it is in the audit log. One that the role does not allow is noted, too.
-pub async fn admit(
+pub(crate) async fn admit(
     request: &HttpRequest,
     operator: &Operator,
     needed: OperatorRole,
@@ -36,7 +36,12 @@ pub async fn admit(
 }
 
 /// Notes a command that is not allowed, and returns the answer.
-pub async fn reject(request: &HttpRequest, operator: &Operator, what: String, error: ApiError) -> ApiError {
+pub(crate) async fn reject(
+    request: &HttpRequest,
+    operator: &Operator,
+    what: String,
+    error: ApiError,
+) -> ApiError {
     tracing::warn!(operator = operator.name, order = what, "rejected a command that the role does not allow");
     if data::<AuditLog>(request).is_ok_and(|log| log.logs_rejection(&operator.name)) {
         match audit::begin(request, operator.name.clone(), what).await {
@@ -47,7 +52,7 @@ pub async fn reject(request: &HttpRequest, operator: &Operator, what: String, er
     error
 }
 
-pub async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Operator, ApiError> {
+pub(crate) async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Operator, ApiError> {
     let key = key.ok_or_else(|| unauthorized("this request needs an operator's API key as bearer token"))?;
     let operators = data::<Operators>(request)?;
     let operator = match degraded::take_identified(request, &key) {
@@ -62,7 +67,7 @@ pub async fn identify(request: &HttpRequest, key: Option<Redacted>) -> Result<Op
     Ok(operator)
 }
 
-pub fn permit(Operator { name, role }: &Operator, needed: OperatorRole) -> Result<(), ApiError> {
+pub(crate) fn permit(Operator { name, role }: &Operator, needed: OperatorRole) -> Result<(), ApiError> {
     if *role >= needed {
         return Ok(());
     }
@@ -80,7 +85,7 @@ pub fn operator(request: &HttpRequest) -> String {
 }
 
 /// Counts a wrong credential. An address over its limit learns only that.
-pub fn wrong_credential(request: &HttpRequest, error: ApiError) -> ApiError {
+pub(crate) fn wrong_credential(request: &HttpRequest, error: ApiError) -> ApiError {
     match data::<Operators>(request).map(|operators| operators.record_failure(peer(request))) {
         Ok(false) => error,
         Ok(true) => {
@@ -90,6 +95,6 @@ pub fn wrong_credential(request: &HttpRequest, error: ApiError) -> ApiError {
     }
 }
 
-pub fn unauthorized(message: impl Into<String>) -> ApiError {
+pub(crate) fn unauthorized(message: impl Into<String>) -> ApiError {
     ApiError::coded(ErrorCode::Unauthorized, message)
 }

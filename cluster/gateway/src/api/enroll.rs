@@ -19,9 +19,10 @@ use tokio::time::Instant;
 
 use super::{ApiError, access, audit, request};
 use crate::clock::now;
-use crate::controllers::enrollment::attempt::{self, ATTEMPT_LIMIT, AttemptError};
 use crate::controllers::enrollment::code::well_formed_code;
-use crate::controllers::enrollment::{Enrollment, socket as enrollment_socket};
+use crate::controllers::enrollment::{
+    ATTEMPT_LIMIT, AttemptError, Enrollment, attempt, socket as enrollment_socket,
+};
 use crate::registry::invite::Unusable;
 use crate::registry::{Blocking as _, Registry};
 use crate::token;

@@ -24,12 +24,12 @@ pub struct OwnInterface {
 
 impl OwnInterface {
     /// Addresses that the interface has or routes to some peer.
-    pub fn taken(&self) -> impl Iterator<Item = Ipv4Addr> + '_ {
+    pub(crate) fn taken(&self) -> impl Iterator<Item = Ipv4Addr> + '_ {
         self.addresses.iter().copied().chain(self.peers.iter().flat_map(routed))
     }
 
     /// The key of who has this address: our own, or that of the peer to which it is routed.
-    pub fn behind(&self, address: Ipv4Addr) -> Option<&str> {
+    pub(crate) fn behind(&self, address: Ipv4Addr) -> Option<&str> {
         if self.addresses.contains(&address) {
             return Some(&self.public_key);
         }

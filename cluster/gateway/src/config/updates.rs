@@ -33,7 +33,7 @@ pub struct UpdatesForm {
 
 impl UpdatesForm {
     /// Or the field that is wrong, and why.
-    pub fn check(self) -> Result<Rules, (&'static str, String)> {
+    pub(crate) fn check(self) -> Result<Rules, (&'static str, String)> {
         let window = self.window.map_or(Ok(Window::ALWAYS), |text| text.parse());
         let failures = usize::from(self.failures_percent.unwrap_or(5));
         if failures > 100 {

@@ -18,7 +18,7 @@ pub enum AdminKeyError {
 }
 
 /// Makes the key when there is none, unless `first` has it; tells where it was written.
-pub fn ensure(
+pub(crate) fn ensure(
     registry: &Registry<impl Has<subject::Operators>>,
     folder: &Path,
     first: Option<&Path>,

@@ -5,13 +5,15 @@ pub mod attempt;
 pub mod code;
 mod error;
 mod invite;
-pub mod machine;
-pub mod node_config;
-pub mod place;
+mod machine;
+mod node_config;
+mod place;
 mod recovery;
 mod resume;
 pub mod socket;
-pub mod waiting;
+mod waiting;
+
+pub use error::{ATTEMPT_LIMIT, AttemptError, GUARDIANS_NEEDED};
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -31,7 +31,7 @@ impl Admissions {
 }
 
 impl<Tables: Has<subject::Admissions>> Registry<Tables> {
-    pub fn authority(&self, control_plane: ControlPlane) -> Result<Authority, SqlError> {
+    pub(crate) fn authority(&self, control_plane: ControlPlane) -> Result<Authority, SqlError> {
         let wallet = self.all().current_owner(None)?;
         Ok(Authority::new(control_plane, self.setting("cluster")?, wallet))
     }
@@ -44,12 +44,12 @@ impl<Tables: Has<subject::Admissions>> Registry<Tables> {
     }
 
     /// Before the node is stored, so that no list names it without.
-    pub fn admit(&self, public_key: &str, signature: &str) -> Result<(), SqlError> {
+    pub(crate) fn admit(&self, public_key: &str, signature: &str) -> Result<(), SqlError> {
         self.sql.execute(&[admitted(public_key, signature)]).map(drop)
     }
 
     /// The owner's word that this node leaves.
-    pub fn dismiss(&self, node: &Node, signature: &str, now: i64) -> Result<(), SqlError> {
+    pub(crate) fn dismiss(&self, node: &Node, signature: &str, now: i64) -> Result<(), SqlError> {
         self.execute(
             "INSERT OR REPLACE INTO dismissals (public_key, node_id, signature, dismissed_at) VALUES (?, ?, ?, ?)",
             vec![node.public_key.as_str().into(), node.node_id.as_str().into(), signature.into(), now.into()],
@@ -69,7 +69,7 @@ impl<Tables: Has<subject::Admissions>> Registry<Tables> {
     }
 
     /// The latest first: those that a node is sent, and all that no checkpoint covers.
-    pub fn all_dismissals(&self) -> Result<Vec<Dismissal>, SqlError> {
+    pub(crate) fn all_dismissals(&self) -> Result<Vec<Dismissal>, SqlError> {
         self.latest_dismissals(i64::from(i32::MAX))
     }
 

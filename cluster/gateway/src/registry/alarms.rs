@@ -40,7 +40,7 @@ impl<Tables: Has<subject::Alarms>> Registry<Tables> {
     }
 
     /// Replaces the one of this name; false when there are too many.
-    pub fn put_alarm_target(&self, target: &AlarmTarget) -> Result<bool, SqlError> {
+    pub(crate) fn put_alarm_target(&self, target: &AlarmTarget) -> Result<bool, SqlError> {
         let AlarmTarget { name, form, url } = target;
         let changed = self.execute(
             "INSERT INTO alarm_targets (name, form, url) SELECT ?1, ?2, ?3
@@ -57,30 +57,30 @@ impl<Tables: Has<subject::Alarms>> Registry<Tables> {
     }
 
     /// False when there is none of this name.
-    pub fn remove_alarm_target(&self, name: &str) -> Result<bool, SqlError> {
+    pub(crate) fn remove_alarm_target(&self, name: &str) -> Result<bool, SqlError> {
         Ok(self.execute("DELETE FROM alarm_targets WHERE name = ?", vec![name.into()])? == 1)
     }
 
-    pub fn heartbeat_url(&self) -> Result<Option<Redacted>, SqlError> {
+    pub(crate) fn heartbeat_url(&self) -> Result<Option<Redacted>, SqlError> {
         self.setting(HEARTBEAT)?.map(|stored| self.reveal("the heartbeat URL", stored)).transpose()
     }
 
-    pub fn set_heartbeat_url(&self, url: &Redacted) -> Result<(), SqlError> {
+    pub(crate) fn set_heartbeat_url(&self, url: &Redacted) -> Result<(), SqlError> {
         self.set(HEARTBEAT, &self.conceal("the heartbeat URL", url)?)
     }
 
     /// False when there is none.
-    pub fn remove_heartbeat_url(&self) -> Result<bool, SqlError> {
+    pub(crate) fn remove_heartbeat_url(&self) -> Result<bool, SqlError> {
         self.execute("DELETE FROM alarms_told WHERE target = ?", vec![HEARTBEAT.into()])?;
         Ok(self.execute("DELETE FROM settings WHERE name = ?", vec![HEARTBEAT.into()])? == 1)
     }
 
     /// The problems that were due while a heartbeat URL was set, as [`Self::told_troubles`] has them for a target.
-    pub fn heartbeat_troubles(&self) -> Result<BTreeMap<(Kind, String), i64>, SqlError> {
+    pub(crate) fn heartbeat_troubles(&self) -> Result<BTreeMap<(Kind, String), i64>, SqlError> {
         self.told_troubles(HEARTBEAT)
     }
 
-    pub fn note_heartbeat_troubles(
+    pub(crate) fn note_heartbeat_troubles(
         &self,
         news: &Troubles,
         over: &Troubles,
@@ -90,7 +90,7 @@ impl<Tables: Has<subject::Alarms>> Registry<Tables> {
     }
 
     /// Those of them that no operator has acknowledged and no target has received.
-    pub fn unheard_troubles(&self) -> Result<Troubles, SqlError> {
+    pub(crate) fn unheard_troubles(&self) -> Result<Troubles, SqlError> {
         let mut unheard = self.heartbeat_troubles()?;
         unheard.retain(|_, at| *at != ACKNOWLEDGED);
         if !unheard.is_empty() {
@@ -117,11 +117,11 @@ impl<Tables: Has<subject::Alarms>> Registry<Tables> {
     }
 
     /// Only what was told: nobody has seen the rest.
-    pub fn acknowledge_troubles(&self) -> Result<(), SqlError> {
+    pub(crate) fn acknowledge_troubles(&self) -> Result<(), SqlError> {
         self.execute("UPDATE alarms_told SET told_at = ?", vec![ACKNOWLEDGED.into()]).map(drop)
     }
 
-    pub fn tell_troubles(
+    pub(crate) fn tell_troubles(
         &self,
         target: &str,
         news: &Troubles,

@@ -10,7 +10,7 @@ use crate::clients::sql::{SqlError, Statement, Value};
 const TRIES: usize = 20;
 
 impl<Tables: Has<subject::Audit>> Registry<Tables> {
-    pub fn audit_head(&self) -> Result<Head, SqlError> {
+    pub(crate) fn audit_head(&self) -> Result<Head, SqlError> {
         let last = self.entries("SELECT * FROM audit ORDER BY number DESC LIMIT 1", vec![])?;
         Ok(last.first().map(Entry::head).unwrap_or_default())
     }
@@ -23,7 +23,7 @@ impl<Tables: Has<subject::Audit>> Registry<Tables> {
     }
 
     /// Gives it its number and its hash.
-    pub fn append_audit(&self, mut entry: Entry) -> Result<u64, SqlError> {
+    pub(crate) fn append_audit(&self, mut entry: Entry) -> Result<u64, SqlError> {
         for _ in 0..TRIES {
             let head = self.audit_head()?;
             entry.number = head.number + 1;

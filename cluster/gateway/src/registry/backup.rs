@@ -284,7 +284,7 @@ impl<Tables: Has<subject::Backup>> Registry<Tables> {
     }
 
     /// With the release that it was made before.
-    pub fn update_backup(&self) -> Result<Option<(String, Backup)>, SqlError> {
+    pub(crate) fn update_backup(&self) -> Result<Option<(String, Backup)>, SqlError> {
         let Some(row) = self.query("SELECT release, at, archive FROM update_backup", vec![])?.pop() else {
             return Ok(None);
         };
@@ -292,7 +292,11 @@ impl<Tables: Has<subject::Backup>> Registry<Tables> {
         Ok(Some((cells.text()?, Backup { at: cells.text()?, archive: cells.text()? })))
     }
 
-    pub fn set_update_backup(&self, release: &str, Backup { at, archive }: &Backup) -> Result<(), SqlError> {
+    pub(crate) fn set_update_backup(
+        &self,
+        release: &str,
+        Backup { at, archive }: &Backup,
+    ) -> Result<(), SqlError> {
         self.execute(
             "INSERT OR REPLACE INTO update_backup VALUES (1, ?, ?, ?)",
             [release, at, archive].map(Value::from).into(),

@@ -27,7 +27,7 @@ impl<Tables: Has<subject::Beginning>> Registry<Tables> {
     }
 
     /// Whether the stored cluster secret opens with this registry's seal. Only a failing store is an error.
-    pub fn has_this_seal(&self) -> Result<bool, SqlError> {
+    pub(crate) fn has_this_seal(&self) -> Result<bool, SqlError> {
         Ok(self.setting("cluster_secret")?.is_some_and(|stored| self.reveal(SECRET, stored).is_ok()))
     }
 
@@ -37,7 +37,7 @@ impl<Tables: Has<subject::Beginning>> Registry<Tables> {
     }
 
     /// Of the services of a node that is enrolled now. In a cluster whose nodes keep their own, it does so, too.
-    pub fn has_common_data(&self) -> Result<bool, SqlError> {
+    pub(crate) fn has_common_data(&self) -> Result<bool, SqlError> {
         let sql = "SELECT 1 FROM wireguard_peers WHERE role = 'agent' AND confirmed_at IS NOT NULL LIMIT 1";
         Ok(self.begins()?.is_some() || self.query(sql, vec![])?.is_empty())
     }

@@ -17,12 +17,12 @@ const OPEN_DISMISSALS_ALARM: usize = 200;
 
 impl<Tables: Has<subject::Compact>> Registry<Tables> {
     /// Empty until the owner has signed one.
-    pub fn checkpoint(&self) -> Result<Checkpoint, SqlError> {
+    pub(crate) fn checkpoint(&self) -> Result<Checkpoint, SqlError> {
         Ok(self.all().decided()?.map(|(_, checkpoint)| checkpoint).unwrap_or_default())
     }
 
     /// Of machines that have left, and that the checkpoint does not cover; oldest first.
-    pub fn open_dismissals(&self) -> Result<Vec<Dismissal>, SqlError> {
+    pub(crate) fn open_dismissals(&self) -> Result<Vec<Dismissal>, SqlError> {
         let (checkpoint, mut all) = (self.checkpoint()?, self.all().all_dismissals()?);
         let members: BTreeSet<String> = self.all().nodes()?.into_iter().map(|node| node.public_key).collect();
         all.retain(|it| !members.contains(&it.public_key) && !checkpoint.covers(&it.node_id, &it.public_key));
@@ -31,7 +31,7 @@ impl<Tables: Has<subject::Compact>> Registry<Tables> {
     }
 
     /// The text of the alarm, if a checkpoint is due.
-    pub fn checkpoint_alarm(&self) -> Result<Option<String>, SqlError> {
+    pub(crate) fn checkpoint_alarm(&self) -> Result<Option<String>, SqlError> {
         let sql = "SELECT 1 FROM dismissals LIMIT 1 OFFSET ?";
         let is_long = !self.query(sql, vec![(OPEN_DISMISSALS_ALARM as i64 - 1).into()])?.is_empty();
         // The copy that serves without quorum lacks the checkpoint, and this setting with it.
@@ -48,7 +48,7 @@ impl<Tables: Has<subject::Compact>> Registry<Tables> {
     }
 
     /// Ids of removed nodes for which a new invite would be void, or that a node that was off may still take for gone.
-    pub fn retired_ids(&self, now: i64) -> Result<BTreeSet<String>, SqlError> {
+    pub(crate) fn retired_ids(&self, now: i64) -> Result<BTreeSet<String>, SqlError> {
         let checkpoint = self.checkpoint()?;
         let (waiting, free): (Vec<_>, Vec<_>) =
             checkpoint.removed.keys().partition(|id| checkpoint.voids_invite(id, now.unsigned_abs()));

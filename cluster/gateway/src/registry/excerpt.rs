@@ -80,12 +80,12 @@ impl Excerpt {
         self.0.iter().filter(|row| other.0.binary_search(row).is_err())
     }
 
-    pub fn has_nodes(&self) -> bool {
+    pub(crate) fn has_nodes(&self) -> bool {
         self.0.iter().any(|(table, _)| table == "wireguard_peers")
     }
 
     /// Whether `self` accepts a credential that `newer` may not.
-    pub fn is_withdrawn_in(&self, newer: &Self) -> bool {
+    pub(crate) fn is_withdrawn_in(&self, newer: &Self) -> bool {
         let is_credential = |(table, row): &&(String, String)| {
             table.starts_with("operator_") || row.starts_with(r#"["admin_key_sha256""#)
         };
@@ -97,12 +97,12 @@ impl Excerpt {
 }
 
 impl<Tables: Has<subject::Excerpt>> Registry<Tables> {
-    pub fn excerpt(&self) -> Result<Excerpt, SqlError> {
+    pub(crate) fn excerpt(&self) -> Result<Excerpt, SqlError> {
         Excerpt::of(self.query(SELECT, vec![])?)
     }
 
     /// From the nearest replica, which may be behind.
-    pub fn stale_excerpt(&self) -> Result<Excerpt, SqlError> {
+    pub(crate) fn stale_excerpt(&self) -> Result<Excerpt, SqlError> {
         Excerpt::of(self.sql.query_stale(&Statement { sql: SELECT, values: vec![] })?)
     }
 
@@ -121,7 +121,7 @@ impl<Tables: Has<subject::Excerpt>> Registry<Tables> {
     }
 
     /// Replaces these tables of a scratch registry.
-    pub fn load_excerpt(&self, excerpt: &Excerpt) -> Result<(), SqlError> {
+    pub(crate) fn load_excerpt(&self, excerpt: &Excerpt) -> Result<(), SqlError> {
         let mut statements: Vec<_> =
             TABLES.iter().map(|(_, delete, _)| Statement { sql: delete, values: vec![] }).collect();
         for (table, row) in &excerpt.0 {

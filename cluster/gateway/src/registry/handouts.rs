@@ -19,16 +19,16 @@ struct Handout {
 }
 
 impl<Tables: Has<subject::Handouts>> Registry<Tables> {
-    pub fn keep_handout(&self, invite: &str, answer: String, now: i64) -> Result<(), SqlError> {
+    pub(crate) fn keep_handout(&self, invite: &str, answer: String, now: i64) -> Result<(), SqlError> {
         self.all().set_record(&format!("{HANDOUT}{invite}"), &Handout { answer, kept_at: now })
     }
 
     /// The sealed answer of the node that was enrolled with this invite.
-    pub fn handout(&self, invite: &str) -> Result<Option<String>, SqlError> {
+    pub(crate) fn handout(&self, invite: &str) -> Result<Option<String>, SqlError> {
         Ok(self.all().record::<Handout>(&format!("{HANDOUT}{invite}"))?.map(|handout| handout.answer))
     }
 
-    pub fn remove_old_handouts(&self, now: i64) -> Result<(), SqlError> {
+    pub(crate) fn remove_old_handouts(&self, now: i64) -> Result<(), SqlError> {
         let mut old = self.all().records::<Handout>(HANDOUT)?;
         old.retain(|_, handout| now.saturating_sub(handout.kept_at) >= LIFETIME_SECONDS);
         old.keys().try_for_each(|name| self.all().remove_record(name))

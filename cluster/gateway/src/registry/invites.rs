@@ -32,7 +32,7 @@ impl<Tables: Has<subject::Invites>> Registry<Tables> {
     }
 
     /// Those that are neither used nor expired, the next to expire first.
-    pub fn open_invites(&self, now: i64) -> Result<Vec<Shown>, SqlError> {
+    pub(crate) fn open_invites(&self, now: i64) -> Result<Vec<Shown>, SqlError> {
         let sql = "SELECT token, created_by, expires_at FROM invite_tokens
                    WHERE used_at IS NULL AND expires_at > ? ORDER BY expires_at LIMIT 1000";
         self.select(sql, vec![now.into()], |cells| {
@@ -42,7 +42,7 @@ impl<Tables: Has<subject::Invites>> Registry<Tables> {
     }
 
     /// Forgets an invite that nobody has used and nobody is using. `id` is the beginning of its digest.
-    pub fn withdraw_invite(&self, id: &str, now: i64) -> Result<Result<(), Unusable>, SqlError> {
+    pub(crate) fn withdraw_invite(&self, id: &str, now: i64) -> Result<Result<(), Unusable>, SqlError> {
         let digits = INVITE_ID_CHARS as i64;
         let changed = self.execute(
             "DELETE FROM invite_tokens WHERE substr(token, 1, ?1) = ?2
@@ -151,7 +151,7 @@ impl<Tables: Has<subject::Invites>> Registry<Tables> {
     }
 
     /// Gives the invite back, if `attempt` still holds it and nothing was enrolled with it.
-    pub fn release_invite(&self, digest: &str, attempt: &str) -> Result<(), SqlError> {
+    pub(crate) fn release_invite(&self, digest: &str, attempt: &str) -> Result<(), SqlError> {
         self.execute(
             "UPDATE invite_tokens SET reserved_by = NULL, reserved_until = NULL
              WHERE token = ? AND reserved_by = ? AND used_at IS NULL",
@@ -161,7 +161,7 @@ impl<Tables: Has<subject::Invites>> Registry<Tables> {
     }
 
     /// Undoes the spending by `attempt`: only for a node that was certainly never told that it is enrolled.
-    pub fn unspend_invite(&self, digest: &str, attempt: &str) -> Result<(), SqlError> {
+    pub(crate) fn unspend_invite(&self, digest: &str, attempt: &str) -> Result<(), SqlError> {
         self.execute(
             "UPDATE invite_tokens SET used_at = NULL, used_by_ip = NULL, reserved_by = NULL, reserved_until = NULL
              WHERE token = ? AND reserved_by = ?",

@@ -61,7 +61,7 @@ impl<Tables: Has<subject::Labels>> Registry<Tables> {
     }
 
     /// Returns the node's new labels. The store has no interactive transactions, so this is a compare-and-swap.
-    pub fn change_labels(
+    pub(crate) fn change_labels(
         &self,
         LabelChange { node_id, add, remove }: &LabelChange,
         limit: usize,
@@ -90,7 +90,7 @@ impl<Tables: Has<subject::Labels>> Registry<Tables> {
     }
 
     /// False when there is no such node.
-    pub fn set_labels(&self, NodeLabels { node_id, labels }: &NodeLabels) -> Result<bool, SqlError> {
+    pub(crate) fn set_labels(&self, NodeLabels { node_id, labels }: &NodeLabels) -> Result<bool, SqlError> {
         let sql =
             "INSERT OR REPLACE INTO node_labels SELECT node_id, ? FROM wireguard_peers WHERE node_id = ?";
         let before = self.labels()?.remove(node_id).unwrap_or_default();

@@ -29,7 +29,11 @@ impl<Tables: Has<subject::Leader>> Registry<Tables> {
     }
 
     /// Takes the lease if it is still as `seen`. False if it was renewed or taken since.
-    pub fn take_leader_lease(&self, own: Ipv4Addr, seen: Option<LeaderLease>) -> Result<bool, SqlError> {
+    pub(crate) fn take_leader_lease(
+        &self,
+        own: Ipv4Addr,
+        seen: Option<LeaderLease>,
+    ) -> Result<bool, SqlError> {
         let changed = self.execute(
             "INSERT INTO gateway_turn (row, wg_ip, beat) VALUES (1, ?, 1)
              ON CONFLICT (row) DO UPDATE SET wg_ip = excluded.wg_ip, beat = beat + 1 WHERE beat = ?",
@@ -39,13 +43,13 @@ impl<Tables: Has<subject::Leader>> Registry<Tables> {
     }
 
     /// Renews the lease. False if another gateway holds it.
-    pub fn renew_leader_lease(&self, own: Ipv4Addr) -> Result<bool, SqlError> {
+    pub(crate) fn renew_leader_lease(&self, own: Ipv4Addr) -> Result<bool, SqlError> {
         let sql = "UPDATE gateway_turn SET beat = beat + 1 WHERE wg_ip = ?";
         Ok(self.execute(sql, vec![own.to_string().as_str().into()])? == 1)
     }
 
     /// Releases the lease, so that the others need not wait for it to expire.
-    pub fn release_leader_lease(&self, own: Ipv4Addr) -> Result<(), SqlError> {
+    pub(crate) fn release_leader_lease(&self, own: Ipv4Addr) -> Result<(), SqlError> {
         self.execute("DELETE FROM gateway_turn WHERE wg_ip = ?", vec![own.to_string().as_str().into()])?;
         Ok(())
     }

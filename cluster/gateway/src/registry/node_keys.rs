@@ -39,14 +39,14 @@ impl Scope {
 
 impl Registry {
     /// The name in a credential that has the form of such a key.
-    pub fn node_key_name(key: &Redacted) -> Option<&str> {
+    pub(crate) fn node_key_name(key: &Redacted) -> Option<&str> {
         Some(key.expose().strip_prefix(KEY_PREFIX)?.split_once('.')?.1)
     }
 }
 
 impl<Tables: Has<subject::NodeKeys>> Registry<Tables> {
     /// Returns the key. A failure between the two writes leaves one that opens nothing, and can be withdrawn.
-    pub fn add_node_key(
+    pub(crate) fn add_node_key(
         &self,
         random: &Redacted,
         (operator, scope): (&Operator, &Scope),
@@ -61,21 +61,21 @@ impl<Tables: Has<subject::NodeKeys>> Registry<Tables> {
         Ok(Ok(key))
     }
 
-    pub fn node_key(&self, key: &Redacted) -> Result<Option<(Operator, Scope)>, SqlError> {
+    pub(crate) fn node_key(&self, key: &Redacted) -> Result<Option<(Operator, Scope)>, SqlError> {
         let Some(name) = Registry::node_key_name(key) else { return Ok(None) };
         let Some(scope) = self.all().record::<Scope>(&format!("{RECORD}{name}"))? else { return Ok(None) };
         Ok(self.all().operator(&scope.digest(key))?.map(|operator| (operator, scope)))
     }
 
     /// Node ids by the name of the key.
-    pub fn key_nodes(&self) -> Result<BTreeMap<String, Vec<String>>, SqlError> {
+    pub(crate) fn key_nodes(&self) -> Result<BTreeMap<String, Vec<String>>, SqlError> {
         let ids = |(name, Scope(nodes)): (String, Scope)| -> (String, Vec<String>) {
             (name[RECORD.len()..].to_owned(), nodes.into_keys().collect())
         };
         Ok(self.all().records::<Scope>(RECORD)?.into_iter().map(ids).collect())
     }
 
-    pub fn forget_key_nodes(&self, name: &str) -> Result<(), SqlError> {
+    pub(crate) fn forget_key_nodes(&self, name: &str) -> Result<(), SqlError> {
         self.all().remove_record(&format!("{RECORD}{name}"))
     }
 }

@@ -41,7 +41,7 @@ impl<Tables: Has<subject::Operators>> Registry<Tables> {
     }
 
     /// By its digest.
-    pub fn set_first_key(&self, digest: &str) -> Result<(), SqlError> {
+    pub(crate) fn set_first_key(&self, digest: &str) -> Result<(), SqlError> {
         self.set("admin_key_sha256", &self.bound(FIRST, digest))
     }
 
@@ -66,7 +66,7 @@ impl<Tables: Has<subject::Operators>> Registry<Tables> {
         rows.into_iter().next().map(operator).transpose()
     }
 
-    pub fn add_operator_key(
+    pub(crate) fn add_operator_key(
         &self,
         digest: &str,
         operator: &Operator,
@@ -145,12 +145,12 @@ impl<Tables: Has<subject::Operators>> Registry<Tables> {
     }
 
     /// False when there is none.
-    pub fn withdraw_operator_wallet(&self, address: &str) -> Result<bool, SqlError> {
+    pub(crate) fn withdraw_operator_wallet(&self, address: &str) -> Result<bool, SqlError> {
         Ok(self.execute("DELETE FROM operator_wallets WHERE address = ?", vec![address.into()])? > 0)
     }
 
     /// It opens nothing from then on. One key that may do everything always stays.
-    pub fn withdraw_operator_key(&self, name: &str) -> Result<Result<(), KeyRefused>, SqlError> {
+    pub(crate) fn withdraw_operator_key(&self, name: &str) -> Result<Result<(), KeyRefused>, SqlError> {
         let (others, values): (&'static str, Vec<Value>) = match name {
             // An empty text is nobody's digest, and stands there so that no new first key is made.
             FIRST => (

@@ -26,7 +26,7 @@ impl<Tables: Has<subject::Owner>> Registry<Tables> {
     }
 
     /// The founder, or whom the stored successions lead to.
-    pub fn current_owner(&self, configured: Option<PublicKey>) -> Result<Option<Owner>, SqlError> {
+    pub(crate) fn current_owner(&self, configured: Option<PublicKey>) -> Result<Option<Owner>, SqlError> {
         let Some(founder) = self.owner(configured)?.map(|key| key.address()) else { return Ok(None) };
         // Damaged successions are left out, like any statement, so that the nodes' copy can replace them.
         Ok(Some(Owner::of(founder, self.all().successions()?.as_deref()).unwrap_or_else(|_| founder.into())))
@@ -46,12 +46,12 @@ impl<Tables: Has<subject::Owner>> Registry<Tables> {
         self.setting("public_certificate")
     }
 
-    pub fn set_public_certificate(&self, text: &str) -> Result<(), SqlError> {
+    pub(crate) fn set_public_certificate(&self, text: &str) -> Result<(), SqlError> {
         self.set("public_certificate", text)
     }
 
     /// Overlay addresses of owners' machines: no node gets one.
-    pub fn operator_addresses(&self) -> Result<Vec<Ipv4Addr>, SqlError> {
+    pub(crate) fn operator_addresses(&self) -> Result<Vec<Ipv4Addr>, SqlError> {
         let rows = self.query("SELECT wg_ip FROM operators", vec![])?;
         let bad = || SqlError::Failed("cannot read an operator's mesh address: invalid address".into());
         rows.into_iter().map(|row| Cells::new(row).text()?.parse().map_err(|_| bad())).collect()

@@ -82,7 +82,7 @@ pub(crate) mod tests {
     }
 
     /// Returns a leader's registry, and a function that counts its read requests since the last count.
-    pub fn counted() -> (Registry, impl Fn() -> usize) {
+    pub(crate) fn counted() -> (Registry, impl Fn() -> usize) {
         let (store, own) = (Arc::new(Counting(Sqlite::in_memory(), 0.into())), [10, 0, 0, 1].into());
         assert!(Registry::new(Box::new(store.clone())).unwrap().take_leader_lease(own, None).unwrap());
         let fence = Fence::new(Arc::new(Retrying::new(store.clone())), own);

@@ -8,7 +8,7 @@ use crate::clients::sql::SqlError;
 const EVER_FINALIZED: &str = "ever_finalized";
 
 impl<Tables: Has<subject::PreviousRelease>> Registry<Tables> {
-    pub fn was_ever_finalized(&self) -> Result<bool, SqlError> {
+    pub(crate) fn was_ever_finalized(&self) -> Result<bool, SqlError> {
         Ok(self.all().record(EVER_FINALIZED)?.unwrap_or_default())
     }
 

@@ -31,12 +31,12 @@ impl<Tables: Has<subject::Records>> Registry<Tables> {
         self.execute("INSERT OR REPLACE INTO settings VALUES (?, ?)", values).map(drop)
     }
 
-    pub fn remove_record(&self, name: &str) -> Result<(), SqlError> {
+    pub(crate) fn remove_record(&self, name: &str) -> Result<(), SqlError> {
         self.execute("DELETE FROM settings WHERE name = ?", vec![name.into()]).map(drop)
     }
 
     /// Changes a record atomically, and returns the new value. `change` runs again if another writer was quicker.
-    pub fn update_record<T: Serialize + DeserializeOwned>(
+    pub(crate) fn update_record<T: Serialize + DeserializeOwned>(
         &self,
         name: &str,
         mut change: impl FnMut(Option<T>) -> T,
@@ -52,13 +52,13 @@ impl<Tables: Has<subject::Records>> Registry<Tables> {
     }
 
     /// The record as it is stored, for [`Self::swap_record`].
-    pub fn record_text(&self, name: &str) -> Result<Option<String>, SqlError> {
+    pub(crate) fn record_text(&self, name: &str) -> Result<Option<String>, SqlError> {
         let rows = self.query("SELECT value FROM settings WHERE name = ?", vec![name.into()])?;
         rows.into_iter().next().map(|row| Cells::new(row).text()).transpose()
     }
 
     /// Writes `new` if the stored text is still `old`, and returns the text written.
-    pub fn swap_record<T: Serialize>(
+    pub(crate) fn swap_record<T: Serialize>(
         &self,
         name: &str,
         old: Option<&str>,

@@ -11,7 +11,7 @@ impl<Tables: Has<subject::Restored>> Registry<Tables> {
     }
 
     /// None: it is from now on.
-    pub fn set_restored(&self, why: Option<&str>) -> Result<(), SqlError> {
+    pub(crate) fn set_restored(&self, why: Option<&str>) -> Result<(), SqlError> {
         match why {
             Some(why) => {
                 self.execute("UPDATE settings SET value = ? WHERE name = 'restored'", vec![why.into()])

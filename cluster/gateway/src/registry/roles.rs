@@ -11,7 +11,7 @@ use super::{Node, Registry, Role};
 use crate::clients::sql::SqlError;
 
 /// What a node reports of any other service is not believed.
-pub fn may_run(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
+pub(crate) fn may_run(settings: &Settings, workers: &BTreeSet<String>, node_id: &str, name: &str) -> bool {
     !workers.contains(node_id) || (settings.assigns(node_id, name) && !CONTROL_PLANE_SECRETS.contains(&name))
 }
 
@@ -35,7 +35,7 @@ impl<Tables: Has<subject::Roles>> Registry<Tables> {
 
     /// The node that bootstraps a replicated service that a release adds. The oldest control-plane node stands in for a
     /// worker, which would not run it.
-    pub fn begins_on_control_plane(&self) -> Result<Option<String>, SqlError> {
+    pub(crate) fn begins_on_control_plane(&self) -> Result<Option<String>, SqlError> {
         let Some(begins) = self.all().begins()? else { return Ok(None) };
         let workers = self.workers()?;
         if !workers.contains(&begins) {

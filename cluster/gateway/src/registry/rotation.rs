@@ -41,7 +41,7 @@ pub struct Rotated {
 }
 
 impl<Tables: Has<subject::Rotation>> Registry<Tables> {
-    pub fn handover(&self) -> Result<Option<Handover>, SqlError> {
+    pub(crate) fn handover(&self) -> Result<Option<Handover>, SqlError> {
         self.all().record(HANDOVER)
     }
 
@@ -61,7 +61,7 @@ impl<Tables: Has<subject::Rotation>> Registry<Tables> {
     }
 
     /// Ids of the removed and demoted nodes that may know the current secret.
-    pub fn exposed(&self) -> Result<Vec<String>, SqlError> {
+    pub(crate) fn exposed(&self) -> Result<Vec<String>, SqlError> {
         let mut exposed: BTreeMap<String, u64> = self.all().record(EXPOSED)?.unwrap_or_default();
         let current = self.rotated()?.epoch;
         exposed.retain(|_, epoch| *epoch >= current);
@@ -69,7 +69,7 @@ impl<Tables: Has<subject::Rotation>> Registry<Tables> {
     }
 
     /// The node keeps what it knows, including the secret of a rotation that is under way.
-    pub fn note_exposure(&self, node_id: &str) -> Result<(), SqlError> {
+    pub(crate) fn note_exposure(&self, node_id: &str) -> Result<(), SqlError> {
         let current = self.rotated()?.epoch;
         let known = self.handover()?.map_or(current, |handover| handover.rotation.epoch);
         let add = |exposed: Option<BTreeMap<String, u64>>| {
@@ -126,7 +126,7 @@ impl<Tables: Has<subject::Rotation>> Registry<Tables> {
     }
 
     /// The node has shown that its token is this one now.
-    pub fn catch_up(&self, node: &Node) -> Result<(), SqlError> {
+    pub(crate) fn catch_up(&self, node: &Node) -> Result<(), SqlError> {
         self.store_token(node)?;
         let without = |rotated: Option<Rotated>| {
             let mut rotated = rotated.unwrap_or_default();
@@ -164,7 +164,7 @@ impl<Tables: Has<subject::Rotation>> Registry<Tables> {
     }
 
     /// What a rotation withdraws, since a holder of the old secret may have made or copied it.
-    pub fn credentials(&self) -> Result<Vec<String>, SqlError> {
+    pub(crate) fn credentials(&self) -> Result<Vec<String>, SqlError> {
         let keys = self.all().operator_keys()?.into_iter().map(|key| format!("API key {}", key.name));
         let wallets =
             self.all().operator_wallets()?.into_iter().map(|row| format!("operator wallet {}", row.address));
@@ -175,7 +175,7 @@ impl<Tables: Has<subject::Rotation>> Registry<Tables> {
 
     /// Writes through `new` what this registry, which has the old seal, holds sealed. `new` must be on a batch, which
     /// fails with a constraint error if another gateway was quicker. `request` is that of the rotation to `secret`.
-    pub fn reseal(
+    pub(crate) fn reseal(
         &self,
         new: &Registry,
         secret: &Redacted,

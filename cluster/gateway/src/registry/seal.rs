@@ -24,7 +24,7 @@ impl Seal {
     }
 
     /// A secret that does not open reads as empty. For a reseal, which one damaged row must not stop.
-    pub fn lenient(self) -> Self {
+    pub(crate) fn lenient(self) -> Self {
         Self { is_lenient: true, ..self }
     }
 }

@@ -28,7 +28,7 @@ impl<Tables: Has<subject::SealingKey>> Registry<Tables> {
     }
 
     /// None: the wallet itself.
-    pub fn set_sealing_key(&self, key: Option<&PassphraseKey>) -> Result<(), SqlError> {
+    pub(crate) fn set_sealing_key(&self, key: Option<&PassphraseKey>) -> Result<(), SqlError> {
         match key {
             Some(key) => self.all().set_record(RECORD, &key.to_text()),
             None => self.all().remove_record(RECORD),

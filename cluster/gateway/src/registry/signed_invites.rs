@@ -37,7 +37,12 @@ impl<Tables: Has<subject::SignedInvites>> Registry<Tables> {
     }
 
     /// After its token was added, or it would count as withdrawn. Replaces an earlier one for this node id.
-    pub fn put_signed_invite(&self, node_id: &str, invite: &StoredInvite, now: i64) -> Result<(), SqlError> {
+    pub(crate) fn put_signed_invite(
+        &self,
+        node_id: &str,
+        invite: &StoredInvite,
+        now: i64,
+    ) -> Result<(), SqlError> {
         self.execute(
             "DELETE FROM settings WHERE name LIKE 'invite:%' AND NOT EXISTS
                (SELECT 1 FROM invite_tokens WHERE instr(value, token) AND (used_at IS NOT NULL OR expires_at > ?))",
@@ -46,7 +51,7 @@ impl<Tables: Has<subject::SignedInvites>> Registry<Tables> {
         self.all().set_record(&format!("{INVITE}{node_id}"), invite)
     }
 
-    pub fn keep_recovery(&self, file: &SealedRecovery) -> Result<(), SqlError> {
+    pub(crate) fn keep_recovery(&self, file: &SealedRecovery) -> Result<(), SqlError> {
         self.all().set_record(&format!("{RECOVERY}{}", file.public_key), file)
     }
 
@@ -62,14 +67,14 @@ impl<Tables: Has<subject::SignedInvites>> Registry<Tables> {
     }
 
     /// WireGuard keys of the members whose recovery file is still here.
-    pub fn unexported_recoveries(&self) -> Result<BTreeSet<String>, SqlError> {
+    pub(crate) fn unexported_recoveries(&self) -> Result<BTreeSet<String>, SqlError> {
         self.texts(
             "SELECT public_key FROM wireguard_peers JOIN settings ON name = ? || public_key",
             vec![RECOVERY.into()],
         )
     }
 
-    pub fn remove_recovery(&self, public_key: &str) -> Result<(), SqlError> {
+    pub(crate) fn remove_recovery(&self, public_key: &str) -> Result<(), SqlError> {
         self.all().remove_record(&format!("{RECOVERY}{public_key}"))
     }
 

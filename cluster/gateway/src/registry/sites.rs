@@ -40,24 +40,24 @@ impl<Tables: Has<subject::Sites>> Registry<Tables> {
             .collect())
     }
 
-    pub fn set_site_certificate(&self, name: &str, text: &str) -> Result<(), SqlError> {
+    pub(crate) fn set_site_certificate(&self, name: &str, text: &str) -> Result<(), SqlError> {
         self.set(&format!("{CERTIFICATE}{name}"), text)
     }
 
-    pub fn remove_site_certificate(&self, name: &str) -> Result<(), SqlError> {
+    pub(crate) fn remove_site_certificate(&self, name: &str) -> Result<(), SqlError> {
         self.all().remove_record(&format!("{CERTIFICATE}{name}"))
     }
 
-    pub fn site_issuer(&self) -> Result<Option<Issuer>, SqlError> {
+    pub(crate) fn site_issuer(&self) -> Result<Option<Issuer>, SqlError> {
         self.all().record(ISSUER)
     }
 
-    pub fn set_site_issuer(&self, issuer: &Issuer) -> Result<(), SqlError> {
+    pub(crate) fn set_site_issuer(&self, issuer: &Issuer) -> Result<(), SqlError> {
         self.all().set_record(ISSUER, issuer)
     }
 
     /// By name.
-    pub fn certificate_attempts(&self) -> Result<BTreeMap<String, Attempts>, SqlError> {
+    pub(crate) fn certificate_attempts(&self) -> Result<BTreeMap<String, Attempts>, SqlError> {
         Ok(self
             .all()
             .records(ATTEMPT)?
@@ -66,7 +66,11 @@ impl<Tables: Has<subject::Sites>> Registry<Tables> {
             .collect())
     }
 
-    pub fn set_certificate_attempts(&self, name: &str, attempts: Option<&Attempts>) -> Result<(), SqlError> {
+    pub(crate) fn set_certificate_attempts(
+        &self,
+        name: &str,
+        attempts: Option<&Attempts>,
+    ) -> Result<(), SqlError> {
         let name = format!("{ATTEMPT}{name}");
         attempts.map_or_else(
             || self.all().remove_record(&name),

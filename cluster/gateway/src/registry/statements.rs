@@ -58,7 +58,7 @@ impl<Tables: Has<subject::Statements>> Registry<Tables> {
     }
 
     /// The sequence number and body of the latest statement of a kind.
-    pub fn decided<B: Body>(&self) -> Result<Option<(u64, B)>, SqlError> {
+    pub(crate) fn decided<B: Body>(&self) -> Result<Option<(u64, B)>, SqlError> {
         let read = |held: OwnerStatement| statement::body(&held).map(|body| (held.sequence, body));
         self.statement(B::KIND)?.map(read).transpose().map_err(|error| SqlError::Failed(error.to_string()))
     }

@@ -66,7 +66,7 @@ fn name((service, task): &Key) -> String {
 
 impl<Tables: Has<subject::Tasks>> Registry<Tables> {
     /// Returns each record with its stored text. One that cannot be read is an empty one, which the next write replaces.
-    pub fn task_records(&self) -> Result<BTreeMap<Key, (String, Record)>, SqlError> {
+    pub(crate) fn task_records(&self) -> Result<BTreeMap<Key, (String, Record)>, SqlError> {
         let read = |(name, text): (String, Box<RawValue>)| {
             let (service, task) = name[PREFIX.len()..].split_once('.')?;
             Some((
@@ -78,11 +78,16 @@ impl<Tables: Has<subject::Tasks>> Registry<Tables> {
     }
 
     /// Returns false if the stored text is no longer `old`.
-    pub fn swap_task_record(&self, key: &Key, old: Option<&str>, new: &Record) -> Result<bool, SqlError> {
+    pub(crate) fn swap_task_record(
+        &self,
+        key: &Key,
+        old: Option<&str>,
+        new: &Record,
+    ) -> Result<bool, SqlError> {
         Ok(self.all().swap_record(&name(key), old, new)?.is_some())
     }
 
-    pub fn remove_task_record(&self, key: &Key) -> Result<(), SqlError> {
+    pub(crate) fn remove_task_record(&self, key: &Key) -> Result<(), SqlError> {
         self.all().remove_record(&name(key))
     }
 }

@@ -78,7 +78,7 @@ pub struct Rollout {
 
 impl Rollout {
     /// Why no node gets this release. Also by version, as signing a release again changes its hash.
-    pub fn stop_of(&self, release: &Release) -> Option<&str> {
+    pub(crate) fn stop_of(&self, release: &Release) -> Option<&str> {
         let mut stops = self.stops.iter();
         let is_it = |sha256: &str, stop: &Stop| sha256 == release.sha256 || stop.version == release.version;
         stops.find_map(|(sha256, stop)| stop.why.as_deref().filter(|_| is_it(sha256, stop)))
@@ -121,7 +121,7 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
     }
 
     /// Mesh addresses of nodes that are down for an update, or not known to be well again.
-    pub fn down_for_update(&self) -> Result<BTreeSet<Ipv4Addr>, SqlError> {
+    pub(crate) fn down_for_update(&self) -> Result<BTreeSet<Ipv4Addr>, SqlError> {
         let sql = "SELECT wg_ip FROM wireguard_peers
                    WHERE node_id IN (SELECT node_id FROM update_leases WHERE ended_at IS NULL)";
         let bad = || SqlError::Failed("cannot read an update lease: invalid address".into());
@@ -170,14 +170,14 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
     }
 
     /// The node should be well by now. It still counts as down.
-    pub fn lose_lease(&self, node_id: &str, taken_at: i64) -> Result<(), SqlError> {
+    pub(crate) fn lose_lease(&self, node_id: &str, taken_at: i64) -> Result<(), SqlError> {
         let sql = "UPDATE update_leases SET outcome = 'lost'
                    WHERE node_id = ? AND taken_at = ? AND ended_at IS NULL AND outcome IS NULL";
         self.execute(sql, vec![node_id.into(), taken_at.into()]).map(drop)
     }
 
     /// Changes the outcome of a lease that has ended, unless the row has changed since it was read.
-    pub fn revise_lease(&self, lease: &Lease, outcome: Outcome) -> Result<(), SqlError> {
+    pub(crate) fn revise_lease(&self, lease: &Lease, outcome: Outcome) -> Result<(), SqlError> {
         let sql = "UPDATE update_leases SET outcome = ?
                    WHERE node_id = ? AND taken_at = ? AND ended_at IS NOT NULL AND outcome = ?";
         let was = lease.outcome.map_or("", Outcome::name);
@@ -187,7 +187,7 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
     }
 
     /// The node has this release ready. One row for each node: whatever a node claims, it takes no more room.
-    pub fn hear_of_release(&self, node_id: &str, release: &str, now: i64) -> Result<(), SqlError> {
+    pub(crate) fn hear_of_release(&self, node_id: &str, release: &str, now: i64) -> Result<(), SqlError> {
         self.execute(
             "INSERT INTO update_heard (node_id, release, heard_at) VALUES (?, ?, ?)
              ON CONFLICT (node_id) DO UPDATE SET release = excluded.release, heard_at = excluded.heard_at
@@ -208,7 +208,13 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
         Ok(())
     }
 
-    pub fn stop_release(&self, release: &str, version: &str, why: &str, now: i64) -> Result<(), SqlError> {
+    pub(crate) fn stop_release(
+        &self,
+        release: &str,
+        version: &str,
+        why: &str,
+        now: i64,
+    ) -> Result<(), SqlError> {
         self.sql.execute(&[
             Statement {
                 sql: "INSERT INTO update_stops (release, version, stopped_at, why) VALUES (?, ?, ?, ?)
@@ -231,12 +237,12 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
     }
 
     /// Ends a pause. What is stopped stays so: of two operators who resume, the second would lift every stop.
-    pub fn resume_rollout(&self) -> Result<(), SqlError> {
+    pub(crate) fn resume_rollout(&self) -> Result<(), SqlError> {
         self.execute("UPDATE update_rollout SET paused = 0", vec![]).map(drop)
     }
 
     /// A release that was stopped goes on, whatever failed on it until now. False: none of this version was ever stopped.
-    pub fn allow_release(&self, version: &str) -> Result<bool, SqlError> {
+    pub(crate) fn allow_release(&self, version: &str) -> Result<bool, SqlError> {
         let statements = [
             "UPDATE update_leases SET outcome = 'forgiven'
              WHERE outcome IN ('rolled-back', 'lost')

@@ -115,7 +115,7 @@ struct Part {
 impl Rqlite {
     /// As user `gateway` with this password.
     #[must_use]
-    pub fn with_password(mut self, password: &Redacted) -> Self {
+    pub(crate) fn with_password(mut self, password: &Redacted) -> Self {
         let pair = Zeroizing::new(format!("gateway:{}", password.expose()));
         self.credential = Some(Redacted::new(format!("Basic {}", STANDARD.encode(pair.as_bytes()))));
         self

@@ -56,7 +56,7 @@ impl Sqlite {
     }
 
     /// A scratch store.
-    pub fn in_memory() -> Self {
+    pub(crate) fn in_memory() -> Self {
         let connection = Connection::open_in_memory().expect("it fails only when memory runs out");
         connection.pragma_update(None, "temp_store", "MEMORY").expect("it changes only memory");
         Self { connection: Mutex::new(connection) }

@@ -26,8 +26,8 @@ use crate::clock::now;
 use crate::registry::invite::{Holder, Unusable};
 use crate::registry::{Blocking as _, Node, Role};
 
-pub use super::error::{ATTEMPT_LIMIT, AttemptError, GUARDIANS_NEEDED};
-pub use crate::node::mesh_peer;
+use super::error::{ATTEMPT_LIMIT, AttemptError, GUARDIANS_NEEDED};
+use crate::node::mesh_peer;
 
 /// How long the socket may take for one message from us.
 const SOCKET_LIMIT: Duration = Duration::from_secs(5);
@@ -163,7 +163,7 @@ impl Enrollment {
             })
             .await?;
         let (node_id, key) =
-            (node_config::node_id(address.address), &claim.introduction.wireguard_public_key);
+            (orama_protocol::node_id(address.address), &claim.introduction.wireguard_public_key);
         let admission = match &for_owner {
             Some(invited) => Some(invited.admission.clone()),
             None => {
@@ -397,7 +397,7 @@ fn mesh_hosts(
         .collect();
     if !hosts.iter().any(|host| host.wg_ip == own_address) {
         hosts.push(MeshHost {
-            node_id: node_config::node_id(own_address),
+            node_id: orama_protocol::node_id(own_address),
             wg_ip: own_address,
             public_key: own_key.to_owned(),
             endpoint: own_endpoint.to_string(),

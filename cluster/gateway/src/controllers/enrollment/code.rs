@@ -1,6 +1,6 @@
 //! Checks on what an enrolling node says of itself. Pure.
 
-pub use crate::node::well_formed_public_key;
+use crate::node::well_formed_public_key;
 
 /// Characters of a registration code.
 pub const CODE_CHARS: usize = 8;

@@ -6,11 +6,11 @@ use std::net::Ipv4Addr;
 
 use orama_config::grant::{Credentials, GrantError};
 use orama_protocol::enroll::{Admission, ConfigPeer, NodeConfig};
-pub use orama_protocol::node_id;
+use orama_protocol::node_id;
 use orama_protocol::{Redacted, enroll};
 use orama_wallet::invite::is_for_worker;
 
-pub use crate::node::KEEPALIVE_SECONDS;
+use crate::node::KEEPALIVE_SECONDS;
 
 /// One mesh address and the WireGuard host behind it.
 #[derive(Clone, Debug, PartialEq, Eq)]

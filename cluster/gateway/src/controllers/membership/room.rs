@@ -101,7 +101,7 @@ impl Room {
     }
 
     /// For the machine of an operator; several nodes may be told the same.
-    pub fn has_room_for_operator(&self, address: Ipv4Addr) -> Result<(), NoRoom> {
+    pub(crate) fn has_room_for_operator(&self, address: Ipv4Addr) -> Result<(), NoRoom> {
         let what = "the operator's address";
         if !self.network.has_host(address) {
             return Err(NoRoom::Outside { what, address, network: self.network });
