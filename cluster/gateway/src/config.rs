@@ -12,8 +12,7 @@ use serde::Deserialize;
 
 use crate::node::Node;
 use crate::overlay::Network;
-pub(crate) use updates::Rules;
-use updates::UpdatesForm;
+pub(crate) use updates::{Rules, UpdatesForm};
 
 /// Largest configuration file, bytes.
 const FILE_LIMIT_BYTES: u64 = 64 * 1024;

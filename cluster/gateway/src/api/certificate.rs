@@ -51,7 +51,9 @@ pub async fn choose_authority(
     payload: web::Payload,
 ) -> Result<HttpResponse, ApiError> {
     let authority: Authority = request::json(&request::body(payload).await?)?;
-    renewal::choose_authority(&registry, &identity.certificates, authority.clone()).await.map_err(failed)?;
+    renewal::choose_authority(&registry.limited(), &identity.certificates, authority.clone())
+        .await
+        .map_err(failed)?;
     // The failures of another authority are no reason to wait.
     let forget = |registry: &Registry| {
         registry

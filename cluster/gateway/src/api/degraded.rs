@@ -202,7 +202,7 @@ impl Fallback {
             return self.registry.store(Registry::first_key).await.map(drop);
         };
         let identify = move |registry: &Registry| {
-            let operator = operators.identify_in(registry, &credential)?;
+            let operator = operators.identify_in(&registry.limited(), &credential)?;
             Ok(operator.ok().map(|operator| Identified(credential, operator)))
         };
         if let Some(identified) = self.registry.store(identify).await? {

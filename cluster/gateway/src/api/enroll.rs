@@ -110,7 +110,6 @@ async fn carry_out(
         admission: body.admission,
         caller: request.peer_addr(),
     };
-    let (waiting, registration) = (Arc::clone(&enrollment.waiting), asked.code.clone());
     let repeats = request.headers().contains_key(KEY_HEADER);
     let deadline = began + if repeats { ATTEMPT_LIMIT + OUTAGE_LIMIT } else { ATTEMPT_LIMIT };
     // A task of its own: when the operator hangs up, what was begun is still brought to an end.
@@ -121,10 +120,6 @@ async fn carry_out(
         AttemptError::NodeLeft if repeats => {
             ApiError::coded(ErrorCode::UnknownRegistrationCode, error.to_string())
         }
-        AttemptError::Refused(_) => match waiting.refusal_of(&registration) {
-            Some(code) => refuse_as(code, &error),
-            None => refuse(&error),
-        },
         error => refuse(&error),
     })?;
     tracing::info!(node_id = enrolled.node_id, %node_ip, operator = %request::peer(request), "registered");
@@ -253,7 +248,7 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
         | AttemptError::NotReserved(_)
         | AttemptError::Conflict => ErrorCode::Conflict,
         AttemptError::NoMesh | AttemptError::Exhausted(_) | AttemptError::Mesh(_) => ErrorCode::Unavailable,
-        AttemptError::Refused(reason) => ErrorCode::of_enrollment_failure(reason),
+        AttemptError::Refused(code, _) => *code,
         AttemptError::NodeLeft => ErrorCode::NodeUnreachable,
         AttemptError::NoAnswer => ErrorCode::NodeTimeout,
         AttemptError::TooSlow => return ApiError::unavailable(error.to_string()),
@@ -262,10 +257,6 @@ pub(super) fn refuse(error: &AttemptError) -> ApiError {
             return ApiError::internal(error);
         }
     };
-    refuse_as(code, error)
-}
-
-fn refuse_as(code: ErrorCode, error: &AttemptError) -> ApiError {
     tracing::info!(%error, "enrollment refused");
     ApiError::coded(code, error.to_string())
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use actix_web::http::{StatusCode, header};
 use actix_web::{HttpRequest, HttpResponse, ResponseError, web};
-use maud::{Html, html};
+use maud::Html;
 use orama_protocol::Redacted;
 use orama_protocol::cluster::ClusterInfo;
 use orama_protocol::errors::ErrorCode;

@@ -26,7 +26,7 @@ use crate::clients::sql::SqlError;
 use crate::registry::tasks::Key;
 use crate::registry::{Blocking as _, Registry, grant};
 
-grant!(Tables: Nodes, Roles, Tasks);
+grant!(Tables: Nodes, Roles, Statements, Tasks);
 
 /// All nodes are asked this often. The rounds in between ask only those that have a task.
 const SURVEY_EVERY: Duration = Duration::from_secs(30);

@@ -32,7 +32,7 @@ impl<Tables: Has<subject::Invites>> Registry<Tables> {
     }
 
     /// Those that are neither used nor expired, the next to expire first.
-    pub(crate) fn open_invites(&self, now: i64) -> Result<Vec<Shown>, SqlError> {
+    pub fn open_invites(&self, now: i64) -> Result<Vec<Shown>, SqlError> {
         let sql = "SELECT token, created_by, expires_at FROM invite_tokens
                    WHERE used_at IS NULL AND expires_at > ? ORDER BY expires_at LIMIT 1000";
         self.select(sql, vec![now.into()], |cells| {
@@ -151,7 +151,7 @@ impl<Tables: Has<subject::Invites>> Registry<Tables> {
     }
 
     /// Gives the invite back, if `attempt` still holds it and nothing was enrolled with it.
-    pub(crate) fn release_invite(&self, digest: &str, attempt: &str) -> Result<(), SqlError> {
+    pub fn release_invite(&self, digest: &str, attempt: &str) -> Result<(), SqlError> {
         self.execute(
             "UPDATE invite_tokens SET reserved_by = NULL, reserved_until = NULL
              WHERE token = ? AND reserved_by = ? AND used_at IS NULL",

@@ -56,7 +56,7 @@ impl<Tables: Has<subject::Membership>> Registry<Tables> {
     }
 
     /// Where nodes find this host stands in their lists: another endpoint makes a new revision.
-    pub(crate) fn set_own_endpoint(&self, endpoint: &str) -> Result<(), SqlError> {
+    pub fn set_own_endpoint(&self, endpoint: &str) -> Result<(), SqlError> {
         self.sql.execute(&[
             Statement {
                 sql: "UPDATE peers_revision SET revision = revision + 1 WHERE NOT EXISTS
@@ -73,7 +73,7 @@ impl<Tables: Has<subject::Membership>> Registry<Tables> {
     }
 
     /// For a store that was restored from an old copy, whose nodes know newer lists than it has.
-    pub(crate) fn raise_peers_revision(&self, at_least: i64) -> Result<(), SqlError> {
+    pub fn raise_peers_revision(&self, at_least: i64) -> Result<(), SqlError> {
         self.execute("UPDATE peers_revision SET revision = MAX(revision + 1, ?)", vec![at_least.into()])?;
         Ok(())
     }
@@ -191,7 +191,7 @@ impl<Tables: Has<subject::Membership>> Registry<Tables> {
     }
 
     /// Addresses whose guardians left after this time.
-    pub(crate) fn former_guardians(&self, after: i64) -> Result<Vec<Ipv4Addr>, SqlError> {
+    pub fn former_guardians(&self, after: i64) -> Result<Vec<Ipv4Addr>, SqlError> {
         let rows = self.query("SELECT wg_ip FROM former_guardians WHERE left_at > ?", vec![after.into()])?;
         let bad = || SqlError::Failed("cannot read a former guardian: invalid address".into());
         rows.into_iter().map(|row| Cells::new(row).text()?.parse().map_err(|_| bad())).collect()

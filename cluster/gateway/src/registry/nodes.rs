@@ -64,7 +64,7 @@ impl<Tables: Has<subject::Nodes>> Registry<Tables> {
     }
 
     /// An enrolled node that has left, unless somebody has its id or key again. Of the rest nothing is remembered.
-    pub(crate) fn former_node(&self, node_id: &str) -> Result<Option<Node>, SqlError> {
+    pub fn former_node(&self, node_id: &str) -> Result<Option<Node>, SqlError> {
         let rows = self.query(
             "SELECT node_id, wg_ip, public_key, '0.0.0.0', 0, NULL, NULL, 0, 'agent', 'left', ''
              FROM former_nodes AS former WHERE node_id = ? AND NOT EXISTS
@@ -180,7 +180,7 @@ impl<Tables: Has<subject::Nodes>> Registry<Tables> {
     }
 
     /// The last step of a node that is still enrolling, for the report.
-    pub(crate) fn record_step(&self, node_id: &str, step: &str) -> Result<(), SqlError> {
+    pub fn record_step(&self, node_id: &str, step: &str) -> Result<(), SqlError> {
         self.execute(
             "UPDATE wireguard_peers SET detail = ? WHERE node_id = ? AND confirmed_at IS NULL AND role = 'agent'",
             vec![printable(step).as_str().into(), node_id.into()],
@@ -218,7 +218,7 @@ impl<Tables: Has<subject::Nodes>> Registry<Tables> {
     }
 
     /// Removes a node that failed to provision and keeps the reason; false when it was confirmed or gone.
-    pub(crate) fn fail_enrollment(&self, node_id: &str, reason: &str, now: i64) -> Result<bool, SqlError> {
+    pub fn fail_enrollment(&self, node_id: &str, reason: &str, now: i64) -> Result<bool, SqlError> {
         let changed = self.sql.execute(&[
             Statement {
                 sql: "INSERT INTO enrollment_failures (node_id, wg_ip, public_ip, failed_at, reason)
@@ -239,7 +239,7 @@ impl<Tables: Has<subject::Nodes>> Registry<Tables> {
         Ok(changed[1] == 1)
     }
 
-    pub(crate) fn failures(&self) -> Result<Vec<Failure>, SqlError> {
+    pub fn failures(&self) -> Result<Vec<Failure>, SqlError> {
         let sql =
             "SELECT node_id, wg_ip, public_ip, failed_at, reason FROM enrollment_failures ORDER BY id DESC";
         self.select(sql, vec![], |cells| {

@@ -41,7 +41,7 @@ impl<Tables: Has<subject::Operators>> Registry<Tables> {
     }
 
     /// By its digest.
-    pub(crate) fn set_first_key(&self, digest: &str) -> Result<(), SqlError> {
+    pub fn set_first_key(&self, digest: &str) -> Result<(), SqlError> {
         self.set("admin_key_sha256", &self.bound(FIRST, digest))
     }
 

@@ -51,7 +51,7 @@ impl<Tables: Has<subject::Owner>> Registry<Tables> {
     }
 
     /// Overlay addresses of owners' machines: no node gets one.
-    pub(crate) fn operator_addresses(&self) -> Result<Vec<Ipv4Addr>, SqlError> {
+    pub fn operator_addresses(&self) -> Result<Vec<Ipv4Addr>, SqlError> {
         let rows = self.query("SELECT wg_ip FROM operators", vec![])?;
         let bad = || SqlError::Failed("cannot read an operator's mesh address: invalid address".into());
         rows.into_iter().map(|row| Cells::new(row).text()?.parse().map_err(|_| bad())).collect()

@@ -47,7 +47,7 @@ impl<Tables: Has<subject::Revocations>> Registry<Tables> {
     }
 
     /// These guardians have it on their disks.
-    pub(crate) fn revocation_told(&self, owner: &str, guardians: &[String]) -> Result<(), SqlError> {
+    pub fn revocation_told(&self, owner: &str, guardians: &[String]) -> Result<(), SqlError> {
         let statement = |guardian: &String| Statement {
             sql: "INSERT INTO revocations_told (owner, guardian) VALUES (?, ?) ON CONFLICT DO NOTHING",
             values: vec![owner.into(), guardian.as_str().into()],

@@ -66,7 +66,7 @@ fn name((service, task): &Key) -> String {
 
 impl<Tables: Has<subject::Tasks>> Registry<Tables> {
     /// Returns each record with its stored text. One that cannot be read is an empty one, which the next write replaces.
-    pub(crate) fn task_records(&self) -> Result<BTreeMap<Key, (String, Record)>, SqlError> {
+    pub fn task_records(&self) -> Result<BTreeMap<Key, (String, Record)>, SqlError> {
         let read = |(name, text): (String, Box<RawValue>)| {
             let (service, task) = name[PREFIX.len()..].split_once('.')?;
             Some((

@@ -121,7 +121,7 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
     }
 
     /// Mesh addresses of nodes that are down for an update, or not known to be well again.
-    pub(crate) fn down_for_update(&self) -> Result<BTreeSet<Ipv4Addr>, SqlError> {
+    pub fn down_for_update(&self) -> Result<BTreeSet<Ipv4Addr>, SqlError> {
         let sql = "SELECT wg_ip FROM wireguard_peers
                    WHERE node_id IN (SELECT node_id FROM update_leases WHERE ended_at IS NULL)";
         let bad = || SqlError::Failed("cannot read an update lease: invalid address".into());
@@ -187,7 +187,7 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
     }
 
     /// The node has this release ready. One row for each node: whatever a node claims, it takes no more room.
-    pub(crate) fn hear_of_release(&self, node_id: &str, release: &str, now: i64) -> Result<(), SqlError> {
+    pub fn hear_of_release(&self, node_id: &str, release: &str, now: i64) -> Result<(), SqlError> {
         self.execute(
             "INSERT INTO update_heard (node_id, release, heard_at) VALUES (?, ?, ?)
              ON CONFLICT (node_id) DO UPDATE SET release = excluded.release, heard_at = excluded.heard_at
@@ -208,13 +208,7 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
         Ok(())
     }
 
-    pub(crate) fn stop_release(
-        &self,
-        release: &str,
-        version: &str,
-        why: &str,
-        now: i64,
-    ) -> Result<(), SqlError> {
+    pub fn stop_release(&self, release: &str, version: &str, why: &str, now: i64) -> Result<(), SqlError> {
         self.sql.execute(&[
             Statement {
                 sql: "INSERT INTO update_stops (release, version, stopped_at, why) VALUES (?, ?, ?, ?)
@@ -242,7 +236,7 @@ impl<Tables: Has<subject::Updates>> Registry<Tables> {
     }
 
     /// A release that was stopped goes on, whatever failed on it until now. False: none of this version was ever stopped.
-    pub(crate) fn allow_release(&self, version: &str) -> Result<bool, SqlError> {
+    pub fn allow_release(&self, version: &str) -> Result<bool, SqlError> {
         let statements = [
             "UPDATE update_leases SET outcome = 'forgiven'
              WHERE outcome IN ('rolled-back', 'lost')

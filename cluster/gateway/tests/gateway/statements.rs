@@ -6,9 +6,7 @@ use std::sync::{Arc, Mutex};
 use actix_web::{App, HttpRequest, HttpResponse, HttpServer, web};
 use orama_config::settings::Document;
 use orama_config::statement::{Authority, draft};
-use orama_protocol::finalize::{
-    AGENT_FINALIZE_PATH, Finalization, Finalize, FinalizeCommand, FinalizeStep, NodeRelease,
-};
+use orama_protocol::finalize::{AGENT_FINALIZE_PATH, Finalize, FinalizeCommand, FinalizeStep, NodeRelease};
 use orama_protocol::recovery::SEALING_KEY_PATH;
 use orama_protocol::roles::{NodeRole, Roles};
 use orama_protocol::signing::SIGNING_PATH;

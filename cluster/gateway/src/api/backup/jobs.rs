@@ -109,7 +109,7 @@ pub async fn relay(
     payload: Payload,
 ) -> Result<HttpResponse, ApiError> {
     let asked = request::json(&request::body(payload).await?)?;
-    Ok(stream(relay_move(&registry, &config, &agents, asked).await.map_err(failed)?))
+    Ok(stream(relay_move(&registry.limited(), &config, &agents, asked).await.map_err(failed)?))
 }
 
 pub async fn begin(

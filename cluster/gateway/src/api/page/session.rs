@@ -19,7 +19,7 @@ const COOKIE: &str = "__Host-orama=";
 const SESSION_SECONDS: i64 = 12 * 3600;
 
 /// The API key or wallet credential that the session was started with.
-fn credential(request: &HttpRequest) -> Option<Redacted> {
+pub fn credential(request: &HttpRequest) -> Option<Redacted> {
     let cookies = request.headers().get(header::COOKIE)?.to_str().ok()?;
     let (until, sealed) =
         cookies.split("; ").find_map(|cookie| cookie.strip_prefix(COOKIE))?.split_once('.')?;

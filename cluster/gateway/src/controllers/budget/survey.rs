@@ -22,7 +22,7 @@ use super::{BudgetError, sites, voters};
 use crate::clients::agents::Agents;
 use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clients::status;
-use crate::registry::{Node, Registry, may_run};
+use crate::registry::{Has, Node, Registry, may_run, subject};
 
 /// The service by which a node keeps shares.
 pub const GUARDIAN: &str = "vault-guardian";
@@ -124,7 +124,7 @@ impl Survey {
     /// Takes a lease, unless another was granted or released since the registry was read. Blocks.
     pub fn take(
         &mut self,
-        registry: &Registry<Tables>,
+        registry: &Registry<impl Has<subject::Records>>,
         node: &Node,
         disruption: &Disruption,
         force: bool,

@@ -26,7 +26,7 @@ use crate::clock::now;
 use crate::registry::invite::{Holder, Unusable};
 use crate::registry::{Blocking as _, Node, Role};
 
-use super::error::{ATTEMPT_LIMIT, AttemptError, GUARDIANS_NEEDED};
+use super::error::{AttemptError, GUARDIANS_NEEDED};
 use crate::node::mesh_peer;
 
 /// How long the socket may take for one message from us.
@@ -418,7 +418,7 @@ async fn propose(
     call(claim, Call::Offer { config, recovery, answer: sender }).await?;
     match timeout(ANSWER_LIMIT, answer).await {
         Ok(Ok(Answer::Accepted(token))) => Ok(token),
-        Ok(Ok(Answer::Refused(reason))) => Err(AttemptError::Refused(reason)),
+        Ok(Ok(Answer::Refused(code, reason))) => Err(AttemptError::Refused(code, reason)),
         Ok(Err(_)) => Err(AttemptError::NodeLeft),
         Err(_) => Err(AttemptError::NoAnswer),
     }
@@ -433,7 +433,7 @@ async fn call(claim: &Claim, call: Call) -> Result<(), AttemptError> {
 
 async fn abort(claim: &Claim, error: &AttemptError) {
     // A node that refused is waiting again, and one that left hears nothing.
-    if !matches!(error, AttemptError::Refused(_)) {
+    if !matches!(error, AttemptError::Refused(..)) {
         let _ = call(claim, Call::Abort { reason: error.to_string() }).await;
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use orama_protocol::errors::ErrorCode;
+
 use crate::clients::mesh::MeshError;
 use crate::clients::sql::SqlError;
 use crate::registry::invite::Unusable;
@@ -73,8 +75,8 @@ pub enum AttemptError {
     Exhausted(String),
     #[error(transparent)]
     Mesh(#[from] MeshError),
-    #[error("the node refused the configuration: {0}")]
-    Refused(String),
+    #[error("the node refused the configuration: {1}")]
+    Refused(ErrorCode, String),
     #[error("the node's connection ended before the enrollment was complete")]
     NodeLeft,
     #[error("the node did not answer in {} s", ANSWER_LIMIT.as_secs())]

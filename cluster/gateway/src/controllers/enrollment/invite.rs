@@ -52,15 +52,6 @@ impl Enrollment {
         })
     }
 
-    /// Returns the invite's token. Blocks.
-    pub fn add_signed_invite(
-        &self,
-        signed: &SignedInvite,
-        request: SignedInviteRequest,
-    ) -> Result<Redacted, AttemptError> {
-        self.store_signed_invite(signed, request, token::generate()?)
-    }
-
     /// May be repeated with the same token. Blocks.
     pub(crate) fn store_signed_invite(
         &self,

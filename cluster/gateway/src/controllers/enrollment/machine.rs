@@ -10,6 +10,7 @@
 
 use orama_protocol::Redacted;
 use orama_protocol::enroll::{ENROLL_PROTOCOL, GatewayMessage, NodeConfig, NodeMessage};
+use orama_protocol::errors::ErrorCode;
 use orama_protocol::recovery::RecoveryRequest;
 
 use super::code::Introduction;
@@ -42,7 +43,7 @@ pub enum Action {
     Send(GatewayMessage),
     /// Tell the operator's attempt.
     Accepted(Redacted),
-    Refused(String),
+    Refused(ErrorCode, String),
     /// For the store.
     Step(String),
     /// Keep it for the operator, then tell the node so.
@@ -85,6 +86,7 @@ pub fn step(phase: Phase, event: Event) -> (Phase, Vec<Action>) {
 }
 
 fn said(phase: Phase, message: NodeMessage) -> (Phase, Vec<Action>) {
+    let refusal = message.refusal().unwrap_or(ErrorCode::EnrollmentRefused);
     match (phase, message) {
         (
             Phase::Greeting | Phase::Waiting,
@@ -107,7 +109,7 @@ fn said(phase: Phase, message: NodeMessage) -> (Phase, Vec<Action>) {
                 (
                     Phase::Done,
                     vec![
-                        Action::Refused(reason.clone()),
+                        Action::Refused(ErrorCode::EnrollmentRefused, reason.clone()),
                         Action::Send(GatewayMessage::Aborted { reason }),
                         Action::Close("malformed agent token"),
                     ],
@@ -115,7 +117,7 @@ fn said(phase: Phase, message: NodeMessage) -> (Phase, Vec<Action>) {
             }
         }
         (Phase::Offered, NodeMessage::Refused { reason, .. }) => {
-            (Phase::Waiting, vec![Action::Refused(reason)])
+            (Phase::Waiting, vec![Action::Refused(refusal, reason)])
         }
         (Phase::Provisioning, NodeMessage::Progress { step }) => (phase, vec![Action::Step(step)]),
         (Phase::Provisioning, NodeMessage::Recovery { answer }) => {
@@ -199,7 +201,7 @@ mod tests {
             Action::KeepRecovery(_) => "keep-recovery",
             Action::Send(GatewayMessage::Aborted { .. }) => "send-aborted",
             Action::Accepted(_) => "accepted",
-            Action::Refused(_) => "refused",
+            Action::Refused(..) => "refused",
             Action::Step(_) => "step",
             Action::Provisioned => "provisioned",
             Action::Failed(_) => "failed",
@@ -313,7 +315,7 @@ mod tests {
                             prop_assert_eq!(before, Phase::Provisioning);
                         }
                         Action::Close(_) => prop_assert_eq!(phase, Phase::Done),
-                        Action::Announce(_) | Action::Send(_) | Action::Refused(_) => {}
+                        Action::Announce(_) | Action::Send(_) | Action::Refused(..) => {}
                     }
                     if before == Phase::Done {
                         prop_assert!(matches!(action, Action::Close(_)));

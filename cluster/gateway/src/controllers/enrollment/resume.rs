@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use super::Enrollment;
 use super::attempt::{Enrolled, Hold, Request, keeper};
-use super::error::{ATTEMPT_LIMIT, AttemptError};
+use super::error::AttemptError;
 use crate::clients::sql::SqlError;
 use crate::clock::now;
 use crate::registry::Blocking as _;

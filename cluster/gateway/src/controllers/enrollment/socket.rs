@@ -153,12 +153,7 @@ impl Conversation {
     async fn message(&mut self, message: AggregatedMessage) -> Result<(), (CloseCode, Ending)> {
         match message {
             AggregatedMessage::Text(text) => match serde_json::from_str::<NodeMessage>(&text) {
-                Ok(frame) => {
-                    if let Some(code) = frame.refusal() {
-                        self.seat.note_refusal(code);
-                    }
-                    self.advance(Event::Said(frame)).await
-                }
+                Ok(message) => self.advance(Event::Said(message)).await,
                 Err(_) => Err((CloseCode::Invalid, "malformed message")),
             },
             AggregatedMessage::Ping(payload) => {
@@ -228,7 +223,7 @@ impl Conversation {
                     }
                     Action::Send(message) => self.send(&message).await?,
                     Action::Accepted(token) => self.answer(Answer::Accepted(token)),
-                    Action::Refused(reason) => self.answer(Answer::Refused(reason)),
+                    Action::Refused(code, reason) => self.answer(Answer::Refused(code, reason)),
                     Action::Step(text) => self.record_step(text).await,
                     Action::KeepRecovery(answer) => self.keep_recovery(answer).await?,
                     Action::Provisioned => self.provisioned().await,

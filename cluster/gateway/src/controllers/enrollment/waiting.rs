@@ -35,7 +35,7 @@ pub enum Call {
 
 pub enum Answer {
     Accepted(Redacted),
-    Refused(String),
+    Refused(ErrorCode, String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,8 +63,6 @@ struct Entry {
     introduction: Introduction,
     calls: mpsc::Sender<Call>,
     claimed: bool,
-    /// The code of the node's last refusal. The released [`Answer::Refused`] has room only for the reason.
-    refusal: Option<ErrorCode>,
 }
 
 impl WaitingNodes {
@@ -96,22 +94,12 @@ impl WaitingNodes {
         })
     }
 
-    /// Whether a claim would find a node.
-    pub fn knows(&self, code: &str) -> bool {
-        self.lock().codes.contains_key(code)
-    }
-
     /// The WireGuard key and the credential of the node that waits with this code.
     pub(super) fn machine_of(&self, code: &str) -> Option<(String, String)> {
         self.lock()
             .codes
             .get(code)
             .map(|entry| (entry.introduction.wireguard_public_key.clone(), entry.credential.clone()))
-    }
-
-    /// Returns why the node that waits with this registration code refused its last configuration.
-    pub(crate) fn refusal_of(&self, code: &str) -> Option<ErrorCode> {
-        self.lock().codes.get(code)?.refusal
     }
 
     /// Chooses an address that no other attempt holds, and holds it until the answer is dropped.
@@ -154,18 +142,10 @@ impl Seat {
             introduction,
             calls,
             claimed: false,
-            refusal: None,
         };
         inner.codes.insert(code.clone(), entry);
         self.code = Some(code);
         Ok(())
-    }
-
-    pub(super) fn note_refusal(&self, refusal: ErrorCode) {
-        let mut inner = self.nodes.lock();
-        if let Some(entry) = self.code.as_ref().and_then(|code| inner.codes.get_mut(code)) {
-            entry.refusal = Some(refusal);
-        }
     }
 
     /// Takes the code off the list: the node is not waiting any more.
@@ -251,7 +231,7 @@ mod tests {
         assert_eq!(nodes.claim("AAAAAAAA").err(), Some(NoClaim::Unknown));
         let stale = nodes.claim("BBBBBBBB").unwrap();
         drop(first);
-        assert!(!nodes.knows("BBBBBBBB"));
+        assert!(nodes.machine_of("BBBBBBBB").is_none());
         second.announce(introduction("BBBBBBBB"), calls()).unwrap();
         let fresh = nodes.claim("BBBBBBBB").unwrap();
         drop(stale);

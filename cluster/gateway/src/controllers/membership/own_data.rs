@@ -6,9 +6,7 @@ use orama_config::settings::homes::Home;
 use orama_keyshare::printable;
 use orama_protocol::agent::Status;
 use orama_protocol::alarms::AlarmPrefix;
-use orama_protocol::backup::FILES_FORMAT;
 use orama_protocol::service_data::OwnData;
-use orama_protocol::states::NodePhase;
 use serde::{Deserialize, Serialize};
 
 use crate::clients::status;
