@@ -241,7 +241,8 @@ async fn a_rollback_takes_the_budget_and_stops_the_release() {
     let path = format!("/v1/node/rollback?node_id={}", nodes[0].0);
     let stopped = async || gateway.report().await.rollout.unwrap().releases.pop().and_then(|it| it.stopped);
     assert_eq!(gateway.post(&path, json!({ "froce": true })).await.0, 400);
-    assert_eq!((gateway.post(&path, json!({})).await.0.as_u16(), stopped().await), (501, None));
+    // A rollback that the agent refuses stops no release.
+    assert_eq!((gateway.post(&path, json!({})).await.0.as_u16(), stopped().await), (404, None));
 
     nodes[0].1.serves("/v1/agent/rollback", r#"{"status":"1.0.0"}"#.into());
     nodes[0].1.custody(split(2, &[gateway.overlay(11), gateway.overlay(12)]));

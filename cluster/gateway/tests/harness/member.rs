@@ -14,6 +14,7 @@ use orama_protocol::peers::{
 };
 use orama_protocol::service_data::KEEP_DATA;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, OwnerStatement};
+use orama_protocol::tasks::{AGENT_TASKS_PATH, NodeTasks};
 use serde_json::{Value, json};
 
 use super::node::AGENT_TOKEN;
@@ -242,6 +243,7 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
             state.statuses += 1;
             HttpResponse::Ok().json(status(state, revision))
         }
+        ("GET", AGENT_TASKS_PATH) => HttpResponse::Ok().json(NodeTasks::default()),
         ("POST", "/v1/agent/command") if state.refuses_commands => {
             HttpResponse::Forbidden().json(json!({ "error": "it is not signed" }))
         }

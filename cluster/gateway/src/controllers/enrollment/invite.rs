@@ -52,7 +52,7 @@ impl Enrollment {
         })
     }
 
-    /// May be repeated with the same token. Blocks.
+    /// Returns the invite's token. May be repeated with the same one. Blocks.
     pub(crate) fn store_signed_invite(
         &self,
         signed: &SignedInvite,
