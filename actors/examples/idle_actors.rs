@@ -100,6 +100,7 @@ fn plan(name: String) -> Arc<ServicePlan> {
             window: Duration::from_secs(300),
             stop_grace: Duration::from_secs(10),
         },
+        job: None,
         stop_signal: 15,
         reload_signal: None,
         uid: 65_000,

@@ -16,7 +16,9 @@ use orama_protocol::agent::{LastRestart, ServiceState};
 use orama_protocol::alarms::AlarmPrefix;
 use tokio::sync::{Notify, oneshot};
 
-use crate::shared::facts::{AlarmBook, Facts, LocalNode, OwnerDecisions, ServiceProfiles, ServiceStates};
+use crate::shared::facts::{
+    AlarmBook, Facts, LocalNode, OwnerDecisions, ServiceProfiles, ServiceStates, Statements,
+};
 use crate::shared::ports::{Child, Console};
 use crate::shared::refusals::RefusalBook;
 pub use crate::shared::run::Run;
@@ -25,6 +27,7 @@ use crate::shared::supervise::Outlet;
 
 pub(crate) mod group;
 mod handover;
+mod job;
 pub mod launch;
 pub mod machine;
 pub mod notify;
@@ -35,6 +38,7 @@ mod quota;
 pub mod reasons;
 pub mod replicas;
 mod reporting;
+mod runner;
 mod sandboxed;
 pub mod seat;
 pub mod tasks;
@@ -48,6 +52,7 @@ pub(crate) use reporting::is_given_up;
 pub use sandboxed::SandboxLauncher;
 pub(crate) use unsupervised::stop_unsupervised;
 
+use job::JobState;
 use launch::LaunchThread;
 use machine::{Action, Event, Phase, State};
 use reasons::Wall;
@@ -73,6 +78,8 @@ struct Inputs {
     services: Outlet<ServiceChanged>,
     node: LocalNode,
     alarms: AlarmBook,
+    /// It is used only for the path of the open volume.
+    statements: Statements,
     decisions: OwnerDecisions,
     profiles: ServiceProfiles,
     states: ServiceStates,
@@ -83,8 +90,8 @@ struct Inputs {
 impl From<Links> for Inputs {
     fn from(Links { services, facts }: Links) -> Self {
         let task_inputs = tasks::Inputs::from(&facts);
-        let Facts { node, alarms, decisions, profiles, states, refusals, .. } = facts;
-        Self { services, node, alarms, decisions, profiles, states, refusals, task_inputs }
+        let Facts { node, alarms, statements, decisions, profiles, states, refusals, .. } = facts;
+        Self { services, node, alarms, statements, decisions, profiles, states, refusals, task_inputs }
     }
 }
 
@@ -101,6 +108,7 @@ pub struct ServiceActor {
     started: Instant,
     state: State,
     run: Option<Run>,
+    job: JobState,
     /// The running readiness probe. It and the liveness probe are cancelled when the phase changes.
     readiness_probe: Option<SpawnHandle>,
     liveness_probe: Option<SpawnHandle>,
@@ -186,6 +194,7 @@ impl ServiceActor {
             started: orama_runtime::now(),
             state: State::default(),
             run: None,
+            job: JobState::default(),
             readiness_probe: None,
             liveness_probe: None,
             last_restart: None,
@@ -203,6 +212,11 @@ impl ServiceActor {
         }
     }
 
+    /// Returns the time since the start of this actor.
+    fn uptime(&self) -> Duration {
+        orama_runtime::elapsed(self.started)
+    }
+
     fn apply(&mut self, event: Event, context: &mut Context<Self>) {
         let before = self.state.phase;
         // The settings may have moved the service off this node, or held it, while the request was queued.
@@ -213,8 +227,7 @@ impl ServiceActor {
         self.follow_profile(&event);
         let is_stop = matches!(event, Event::Stop(_));
         let jitter = orama_runtime::jitter();
-        let (state, actions) =
-            machine::step(&self.plan.rules, &self.state, event, orama_runtime::elapsed(self.started), jitter);
+        let (state, actions) = machine::step(&self.plan.rules, &self.state, event, self.uptime(), jitter);
         let previous = std::mem::replace(&mut self.state, state);
         if self.state.phase != before {
             let futures = [self.readiness_probe.take(), self.liveness_probe.take(), self.draining.take()];
@@ -256,14 +269,12 @@ impl ServiceActor {
         let is_between = match self.state.phase {
             Phase::Waiting | Phase::Backoff | Phase::Stopped | Phase::Failed => true,
             Phase::Stopping => matches!(event, Event::Exited(_) | Event::StepDone | Event::SpawnFailed(_)),
-            Phase::Running => self.state.is_idle() && matches!(event, Event::Restart(_)),
-            Phase::Preparing | Phase::Starting => false,
+            Phase::Preparing | Phase::Starting | Phase::Running => false,
         };
         if is_between && let Some(policy) = self.inputs.profiles.policy(&self.plan.name) {
             self.plan =
                 Arc::new(ServicePlan::on_side(&policy, self.inputs.states.instances(&policy.name).newest));
             self.public = policy.public_port().map(|_| Arc::clone(&policy));
-            self.state.job = policy.job();
             self.inputs.refusals.explain_by(policy);
         }
     }
@@ -271,6 +282,7 @@ impl ServiceActor {
     fn execute(&mut self, action: Action, context: &mut Context<Self>) {
         match action {
             Action::Prepare(step) => self.spawn(Some(step), context),
+            Action::Spawn if self.plan.job.is_some() => self.start_job(context),
             Action::Spawn => self.spawn(None, context),
             Action::AwaitReady => self.await_ready(context),
             Action::Watch => {
@@ -278,10 +290,12 @@ impl ServiceActor {
                 self.watch_liveness(context);
             }
             Action::SetTimer { number, after } => {
+                let is_retry = matches!(self.state.phase, Phase::Backoff | Phase::Failed);
+                let after = if is_retry { self.limit_to_interval(after) } else { after };
                 context.notify_later(MachineEvent(Event::Timer(number)), after);
             }
             Action::Signal => {
-                if !self.drain(context) {
+                if !self.job.request_stop() && !self.drain(context) {
                     self.on_child("signal", |plan, child| send_stop_signal(child, plan.stop_signal));
                 }
             }
@@ -311,18 +325,16 @@ impl ServiceActor {
         }
     }
 
-    fn spawn(&mut self, step: Option<usize>, context: &mut Context<Self>) {
+    /// Starts the service's program or one of its prepare steps, once the previous process is gone.
+    fn launch_process(
+        &mut self,
+        step: Option<usize>,
+    ) -> impl Future<Output = Result<Option<Run>, String>> + use<> {
         let previous = self.run.take();
-        if let Some(notify_listener) = self.notify_listener.take() {
-            context.cancel_future(notify_listener);
-        }
-        if self.state.job.is_none() {
-            self.message.clear();
-        }
         self.failed_dependencies = self.unhealthy_dependencies();
         let (launch, plan) = (self.launch.clone(), Arc::clone(&self.plan));
         let inputs = self.inputs.clone();
-        let spawned = async move {
+        async move {
             if let Some(run) = previous {
                 collect_leftover(&run).await;
                 inputs.states.publish_run(PUBLISHER, &plan.name, None);
@@ -339,7 +351,17 @@ impl ServiceActor {
                 inputs.states.publish_run(PUBLISHER, &plan.name, Some(run.clone()));
             }
             Ok(run)
-        };
+        }
+    }
+
+    fn spawn(&mut self, step: Option<usize>, context: &mut Context<Self>) {
+        if let Some(notify_listener) = self.notify_listener.take() {
+            context.cancel_future(notify_listener);
+        }
+        if self.plan.job.is_none() {
+            self.message.clear();
+        }
+        let spawned = self.launch_process(step);
         let launched =
             |launched: Result<_, String>, actor: &mut Self, context: &mut Context<Self>| match launched {
                 Ok(Some(run)) => {
@@ -385,6 +407,10 @@ impl Actor for ServiceActor {
         });
         self.watch_predecessor(context);
         match self.inputs.states.run(&self.plan.name) {
+            Some(run) if self.plan.job.is_some() && run.step.is_none() => {
+                self.apply(Event::Adopted { ready: true, step: None }, context);
+                self.adopt_job(run, context);
+            }
             Some(run) => {
                 tracing::info!(service = %self.plan.name, pid = run.child.pid(), "adopted the running service");
                 self.watch(run.clone(), context);
@@ -417,6 +443,7 @@ impl Handler<Restart> for ServiceActor {
     type Result = ();
 
     fn handle(&mut self, message: Restart, context: &mut Self::Context) {
+        self.job.is_run_requested = true;
         self.restart(message.why, context);
     }
 }

@@ -155,6 +155,7 @@ fn plan(name: &str, after: &[&str]) -> ServicePlan {
             window: Duration::from_secs(60),
             stop_grace: Duration::from_millis(300),
         },
+        job: None,
         stop_signal: 15,
         reload_signal: None,
         uid: nix::unistd::getuid().as_raw(),
@@ -521,6 +522,9 @@ mod boxes;
 
 #[path = "health_tests.rs"]
 mod health;
+
+#[path = "job_tests.rs"]
+mod jobs;
 
 #[path = "life_tests.rs"]
 mod life;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use orama_protocol::agent::ServiceState;
 
-mod job;
 mod transitions;
 
 /// The jitter on back-off times, so that services that died together do not all restart at once. A quarter
@@ -108,9 +107,6 @@ pub struct State {
     /// The number of the current timer. Incrementing it cancels the timer, since other numbers are ignored.
     timer: u64,
     running_since: Option<Duration>,
-    /// The profile's `[job]`, which the actor sets between two runs.
-    pub(super) job: Option<orama_policy::Job>,
-    progress: job::Progress,
 }
 
 impl Default for State {
@@ -130,8 +126,6 @@ impl Default for State {
             was_killed: false,
             timer: 0,
             running_since: None,
-            job: None,
-            progress: job::Progress::default(),
         }
     }
 }
@@ -148,8 +142,10 @@ pub enum Event {
     },
     /// The process of the prepare step or of the service has been spawned.
     Spawned,
-    /// The prepare step succeeded or had nothing to do, or a job's run succeeded.
+    /// The prepare step succeeded or had nothing to do.
     StepDone,
+    /// A run of a job has succeeded, which makes up for all earlier failures.
+    RunSucceeded,
     SpawnFailed(String),
     Ready,
     /// The service is not ready after its start timeout, and its profile says to keep waiting.
@@ -196,15 +192,14 @@ pub enum Action {
 /// used.
 pub fn step(rules: &Rules, state: &State, event: Event, now: Duration, jitter: u32) -> (State, Vec<Action>) {
     let mut next = state.clone();
-    let of_job = next.step_job(rules, &event, now, jitter);
-    let actions = of_job.unwrap_or_else(|| step_daemon(rules, &mut next, event, now, jitter));
+    let actions = transition(rules, &mut next, event, now, jitter);
     if next.phase != Phase::Running {
         (next.unready, next.was_ready) = (None, false);
     }
     (next, actions)
 }
 
-fn step_daemon(rules: &Rules, next: &mut State, event: Event, now: Duration, jitter: u32) -> Vec<Action> {
+fn transition(rules: &Rules, next: &mut State, event: Event, now: Duration, jitter: u32) -> Vec<Action> {
     let state = next.clone();
     match event {
         Event::Start => next.start(rules),
@@ -221,6 +216,10 @@ fn step_daemon(rules: &Rules, next: &mut State, event: Event, now: Duration, jit
         Event::StepDone => match state.phase {
             Phase::Preparing => next.next_step(rules),
             Phase::Stopping => next.stopped(rules),
+            _ => Vec::new(),
+        },
+        Event::RunSucceeded => match state.phase {
+            Phase::Starting | Phase::Running => next.recover(rules, now),
             _ => Vec::new(),
         },
         Event::SpawnFailed(why) => match state.phase {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use orama_firewall::networks::{Side, instance_address};
-use orama_policy::{Liveness, Mode, Policy, Probe, Readiness, Variables};
+use orama_policy::{Job, Liveness, Mode, Policy, Probe, Readiness, Variables};
 use orama_protocol::backup::Declared;
 
 use super::machine::Rules;
@@ -26,6 +26,8 @@ pub struct ServicePlan {
     /// service only after it has received its first peer list.
     pub joins: bool,
     pub rules: Rules,
+    /// It is `None` for a service that keeps running.
+    pub job: Option<Job>,
     pub stop_signal: i32,
     /// The reload signal, or `None` if the service cannot reload its configuration.
     pub reload_signal: Option<i32>,
@@ -109,6 +111,7 @@ impl ServicePlan {
                 window: policy.restart.window,
                 stop_grace: time_to_stop(policy),
             },
+            job: policy.job(),
             stop_signal: policy.stop.signal.number(),
             reload_signal: policy.reload.map(|signal| signal.number()),
             uid: policy.uid,

@@ -35,7 +35,7 @@ impl ServiceActor {
         // `self.run` outlives its process until the machine's final kill, so check the phase before reporting
         // a pid.
         let alive = matches!(self.state.phase, Phase::Starting | Phase::Running | Phase::Stopping);
-        let service = self.run.as_ref().filter(|run| alive && !self.state.is_idle() && run.step.is_none());
+        let service = self.run.as_ref().filter(|run| alive && run.step.is_none());
         let serves = self.state.unready.is_none() && !self.limits_hit.iter().any(Wall::stops_serving);
         self.publish_instances();
         self.inputs.states.publish_unready(PUBLISHER, &self.plan.name, self.state.unready.clone());
@@ -48,7 +48,7 @@ impl ServiceActor {
                 pid: service.map(|run| run.child.pid()),
                 restarts: self.state.restarts,
                 uptime_seconds: None,
-                reason: if problems.is_empty() { self.state.reason.clone() } else { problems.join("; ") },
+                reason: if problems.is_empty() { self.reason() } else { problems.join("; ") },
                 seccomp: self.plan.seccomp.clone(),
                 revision: None,
                 refusals: 0,
@@ -60,13 +60,21 @@ impl ServiceActor {
         );
     }
 
+    fn reason(&self) -> String {
+        let is_up = matches!(self.state.phase, Phase::Starting | Phase::Running);
+        if is_up && self.plan.job.is_some() && self.run.is_some() {
+            return "the job is running".into();
+        }
+        self.state.reason.clone()
+    }
+
     /// Logs the changes from `before`, and updates the alarms.
     pub(super) fn report_changes(&mut self, before: &State) {
         let name = self.plan.name.clone();
         if self.state.restarts != before.restarts {
             let cause = one_line(&self.state.restart_cause);
             self.console.line(&format!("service {name} restarting: {cause}"));
-            let requested = before.phase == Phase::Stopping || before.is_idle();
+            let requested = before.phase == Phase::Stopping;
             if before.phase == Phase::Running && !requested {
                 self.count_crash(&cause);
             }
@@ -81,7 +89,6 @@ impl ServiceActor {
         if before.is_retrying && !self.state.is_retrying && self.state.phase == Phase::Running {
             self.inputs.alarms.clear(self.alarm(AlarmPrefix::FAILED));
         }
-        self.report_job(before);
         if before.phase == Phase::Running && self.state.phase != before.phase {
             self.inputs.alarms.clear(self.alarm(AlarmPrefix::KILLED));
         }
@@ -92,19 +99,6 @@ impl ServiceActor {
             self.inputs.alarms.clear(self.alarm(AlarmPrefix::RESTARTS));
             self.inputs.alarms.clear(self.alarm(AlarmPrefix::FAILED));
         }
-    }
-
-    fn report_job(&mut self, before: &State) {
-        let Some(result) = self.state.job_result(before) else { return };
-        let at = orama_runtime::timestamp().strftime("%Y-%m-%dT%H:%M:%SZ");
-        self.message = match result {
-            Ok(()) => format!("last run succeeded at {at}"),
-            Err(why) => one_line(&format!("last run failed at {at}: {why}")),
-        };
-        let failure = result.err().map(|why| format!("job {} has failed: {why}", self.plan.name));
-        self.inputs.alarms.raise_or_clear(self.alarm(AlarmPrefix::JOB), failure);
-        self.limits_hit.clear();
-        self.report_killed_worker();
     }
 
     /// Raises an alarm if the sandbox has killed a process of the running service. The main process replaces
@@ -119,7 +113,7 @@ impl ServiceActor {
     }
 
     fn count_crash(&mut self, cause: &str) {
-        let now = orama_runtime::elapsed(self.started);
+        let now = self.uptime();
         self.crashes.retain(|at| now.saturating_sub(*at) < CRASH_WINDOW);
         self.crashes.push(now);
         if self.crashes.len() >= CRASHES {

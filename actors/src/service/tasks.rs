@@ -17,7 +17,8 @@ use tokio::time::{sleep, timeout};
 
 use super::launch::LaunchThread;
 use super::replicas::Record;
-use super::{PUBLISHER, ServiceActor, send_stop_signal};
+use super::runner::{Cause, Runner};
+use super::{PUBLISHER, ServiceActor};
 use crate::shared::facts::images::ImageState;
 use crate::shared::facts::{
     Facts, LocalCopies, LocalImages, LocalNode, NodeIntentions, REGISTRY, ServicePlacement, ServiceProfiles,
@@ -25,8 +26,8 @@ use crate::shared::facts::{
 };
 use crate::shared::lifecycle::machine::Phase;
 use crate::shared::logs::output::{Output, Tail};
-use crate::shared::ports::{Child, Exit, TaskLaunch};
-use crate::shared::run::{COLLECT_TIMEOUT, wait_for_exit};
+use crate::shared::ports::{Exit, TaskLaunch};
+use crate::shared::run::{COLLECT_TIMEOUT, Run};
 use crate::shared::supervise::lock;
 
 const RUNNING_MAX: usize = 16;
@@ -78,9 +79,9 @@ impl Handler<OrderTask> for ServiceActor {
                 due_at: order.due_at.and_then(|it| jiff::Timestamp::from_second(it).ok()),
                 ..launch
             };
-            let runner =
-                Runner { states: inputs.states.clone(), thread: self.launch.clone(), launch, id: order.id };
-            orama_runtime::spawn("task", runner.run());
+            let run =
+                TaskRun { states: inputs.states.clone(), thread: self.launch.clone(), launch, id: order.id };
+            orama_runtime::spawn("task", run.run());
         }
     }
 }
@@ -160,17 +161,22 @@ fn plan(inputs: &Inputs, service: &str, task: &str, image: Option<&str>) -> Resu
     })
 }
 
-struct Runner {
+/// One run of a task, with all its attempts.
+struct TaskRun {
     states: ServiceStates,
     thread: LaunchThread,
     launch: TaskLaunch,
     id: String,
 }
 
-/// How an attempt has ended: the state of the run if it is the last, the exit status, and the reason.
-type Ending = (RunState, Option<u8>, String);
+/// How an attempt has ended. The last attempt gives the run its outcome.
+struct Ending {
+    state: RunState,
+    exit_status: Option<u8>,
+    why: String,
+}
 
-impl Runner {
+impl TaskRun {
     async fn run(self) {
         let Some(tail) = self.states.task_runs().borrow().get(&self.id).map(|it| Arc::clone(&it.output))
         else {
@@ -180,21 +186,20 @@ impl Runner {
         let ending = loop {
             self.note("started").await;
             let ending = self.attempt(&tail).await;
-            let said = if ending.0 == RunState::Succeeded {
-                "succeeded".into()
-            } else {
-                format!("ended: {}", ending.2)
-            };
-            self.note(&said).await;
+            if ending.state == RunState::Succeeded {
+                self.note("succeeded").await;
+                break ending;
+            }
+            self.note(&format!("ended: {}", ending.why)).await;
             failures += 1;
-            if ending.0 == RunState::Succeeded || failures > self.launch.task.retries {
+            if failures > self.launch.task.retries {
                 break ending;
             }
             if let Ok((state, why)) = timeout(Task::retry_pause(failures), self.stop_order()).await {
-                break (state, ending.1, why);
+                break Ending { state, why, ..ending };
             }
         };
-        self.end(ending);
+        self.end(&ending);
         drop(self);
         sleep(READER_TIME).await;
         lock(&tail).shrink(KEPT_BYTES);
@@ -213,65 +218,61 @@ impl Runner {
 
     async fn attempt(&self, tail: &Arc<Mutex<Tail>>) -> Ending {
         let output = Arc::new(Output::copied_to(Arc::clone(tail)));
-        let child = match self.thread.spawn_task(&self.launch, Arc::clone(&output)).await {
-            Ok(child) => child,
-            Err(why) => return (RunState::Failed, None, format!("not started: {why}")),
-        };
-        let limit = self.launch.task.timeout;
-        let (exit, interruption) = tokio::select! {
-            biased;
-            exit = wait_for_exit(&*child) => (exit, None),
-            order = timeout(limit, self.stop_order()) => {
-                let late = |_| (RunState::Failed, format!("it was not done within {} s", limit.as_secs()));
-                (self.interrupt(&*child).await, Some(order.unwrap_or_else(late)))
+        let run = match self.thread.spawn_task(&self.launch, Arc::clone(&output)).await {
+            Ok(child) => Run::new(child, None, Arc::clone(&output)),
+            Err(why) => {
+                return Ending {
+                    state: RunState::Failed,
+                    exit_status: None,
+                    why: format!("not started: {why}"),
+                };
             }
         };
-        let is_out_of_memory = child.usage().oom_kills > 0;
-        let _ended = orama_runtime::blocking(move || drop(child)).await;
+        let TaskLaunch { policy, task, .. } = &self.launch;
+        let runner = Runner {
+            timeout: task.timeout,
+            stop_signal: policy.stop.signal.number(),
+            stop_grace: policy.stop.grace,
+        };
+        let (exit, cause) = runner.supervise(&run, self.stop_order()).await;
+        let is_out_of_memory = run.child.usage().oom_kills > 0;
+        let _ended = orama_runtime::blocking(move || drop(run)).await;
         let _drained = timeout(COLLECT_TIMEOUT, output.drained()).await;
-        let (status, how) = match exit {
+        let (exit_status, how) = match exit {
             Exit::Code(code) => (u8::try_from(code).ok(), format!("exit code {code}")),
             Exit::Signal(_) if is_out_of_memory => (Some(137), "it ran out of memory".into()),
             Exit::Signal(signal) => (u8::try_from(128 + signal).ok(), format!("signal {signal}")),
             Exit::Unknown => (None, "an unknown exit status".into()),
         };
-        match (interruption, output.last_line()) {
-            (Some((state, why)), _) => (state, status, why),
-            (None, _) if status == Some(0) => (RunState::Succeeded, status, String::new()),
-            (None, line) if line.is_empty() => (RunState::Failed, status, how),
-            (None, line) => (RunState::Failed, status, format!("{how}, after: {line}")),
-        }
+        let last_line = output.last_line();
+        let (state, why) = match cause {
+            Cause::Stopped(request) => request,
+            Cause::TimedOut => {
+                (RunState::Failed, format!("it was not done within {} s", task.timeout.as_secs()))
+            }
+            Cause::Exited if exit_status == Some(0) => (RunState::Succeeded, String::new()),
+            Cause::Exited if last_line.is_empty() => (RunState::Failed, how),
+            Cause::Exited => (RunState::Failed, format!("{how}, after: {last_line}")),
+        };
+        Ending { state, exit_status, why }
     }
 
-    async fn interrupt(&self, child: &dyn Child) -> Exit {
-        let stop = &self.launch.policy.stop;
-        if send_stop_signal(child, stop.signal.number()).is_ok()
-            && let Ok(exit) = timeout(stop.grace, wait_for_exit(child)).await
-        {
-            return exit;
-        }
-        if let Err(error) = child.kill_all() {
-            tracing::warn!(service = %self.launch.policy.name, "cannot kill a task: {error}");
-        }
-        timeout(COLLECT_TIMEOUT, wait_for_exit(child)).await.unwrap_or(Exit::Unknown)
-    }
-
-    fn end(&self, (state, exit_status, detail): Ending) {
+    fn end(&self, ending: &Ending) {
         self.states.edit_task_runs(PUBLISHER, |runs| {
-            if let Some(outcome) =
-                runs.get_mut(&self.id).map(|it| &mut it.outcome).filter(|it| it.is_running())
-            {
-                (outcome.state, outcome.exit_status, outcome.detail) =
-                    (state, exit_status, one_line(&detail));
+            if let Some(entry) = runs.get_mut(&self.id).filter(|entry| entry.outcome.is_running()) {
+                entry.outcome.state = ending.state;
+                entry.outcome.exit_status = ending.exit_status;
+                entry.outcome.detail = one_line(&ending.why);
             }
         });
     }
 }
 
-impl Drop for Runner {
+impl Drop for TaskRun {
     /// After a panic, a run that seemed to go on would keep its service from stopping.
     fn drop(&mut self) {
-        self.end((RunState::Lost, None, "the agent has failed to supervise it".into()));
+        let why = "the agent has failed to supervise it".into();
+        self.end(&Ending { state: RunState::Lost, exit_status: None, why });
     }
 }
 

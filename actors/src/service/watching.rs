@@ -179,7 +179,6 @@ impl ServiceActor {
             actor.report_quota(&run.child.usage());
             let event = match (run.step, exit) {
                 (Some(_), Exit::Code(0)) => Event::StepDone,
-                (None, Exit::Code(0)) if actor.state.job.is_some() => Event::StepDone,
                 _ => Event::Exited(actor.ending(&run, exit, &last_words)),
             };
             actor.apply(event, context);
@@ -188,7 +187,7 @@ impl ServiceActor {
         }));
     }
 
-    fn ending(&self, run: &Run, exit: Exit, last_words: &str) -> String {
+    pub(super) fn ending(&self, run: &Run, exit: Exit, last_words: &str) -> String {
         let kill = self.inputs.refusals.last_kill(&self.plan.name);
         // A memory quota in the settings replaces the profile's limit, so the latter must not be quoted.
         if exit == Exit::Signal(Signal::SIGKILL as i32) && run.child.was_killed_for_the_node() {
@@ -234,7 +233,8 @@ impl ServiceActor {
         let Some(run) = self.run.as_ref().filter(|_| self.state.phase == Phase::Running) else { return };
         let usage = run.child.usage();
         self.report_quota(&usage);
-        if self.state.job.is_none() {
+        // The alarm about a job is updated at the end of each run.
+        if self.plan.job.is_none() {
             self.report_killed_worker();
         }
         let mut limits_hit = reasons::walls(&self.plan.limits, &run.before, &usage, run.output.is_closed());

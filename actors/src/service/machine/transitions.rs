@@ -95,6 +95,12 @@ impl State {
         [self.mark_ready(), self.run(rules, None, now)].concat()
     }
 
+    pub(super) fn recover(&mut self, rules: &Rules, now: Duration) -> Vec<Action> {
+        self.failures = 0;
+        self.is_retrying = false;
+        self.ready(rules, now)
+    }
+
     pub(super) fn mark_ready(&mut self) -> Vec<Action> {
         self.unready = None;
         if std::mem::replace(&mut self.was_ready, true) { Vec::new() } else { vec![Action::Announce] }
