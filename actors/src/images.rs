@@ -89,20 +89,22 @@ impl Keeper {
     }
 
     async fn follow(mut self) {
-        let (inputs, mut pause) = (self.inputs.clone(), FIRST_PAUSE);
+        let inputs = self.inputs.clone();
+        let mut failures = 0_u32;
         let (mut node, mut profiles) = (inputs.node.watch(), inputs.profiles.watch());
         while node.wait_for(|node| node.volume_ready && node.phase.may_run_services()).await.is_ok() {
             let plan = self.plan().await;
             if self.round(&plan).await {
-                pause = FIRST_PAUSE;
+                failures = 0;
                 continue;
             }
             let is_idle = self.transfers.is_empty() && !plan.is_changing;
-            let due = if is_idle { IDLE_PAUSE } else { pause };
-            pause = if is_idle { FIRST_PAUSE } else { LAST_PAUSE.min(2 * pause) };
+            let due =
+                if is_idle { IDLE_PAUSE } else { orama_failure::pause(FIRST_PAUSE, LAST_PAUSE, failures) };
+            failures = if is_idle { 0 } else { failures.saturating_add(1) };
             tokio::select! {
                 _ = profiles.changed() => {}
-                () = inputs.images.shared(PUBLISHER).wake.notified() => pause = FIRST_PAUSE,
+                () = inputs.images.shared(PUBLISHER).wake.notified() => failures = 0,
                 () = tokio::time::sleep(due) => {}
             }
         }

@@ -98,7 +98,8 @@ async fn follow(inputs: &Inputs, volume_root: &Path) {
     inputs.placement.publish_serving_record(PUBLISHER, record.clone());
     while view::bound_services(&inputs.profiles).is_empty() && profiles.changed().await.is_ok() {}
     wait_for_settings(inputs).await;
-    let (mut unknown_since, mut pause) = (None, FIRST_PAUSE);
+    let mut unknown_since = None;
+    let mut failures = 0_u32;
     loop {
         let mut is_settled = true;
         if let Some(view) = View::of(inputs) {
@@ -123,8 +124,8 @@ async fn follow(inputs: &Inputs, volume_root: &Path) {
                 None => is_settled = false,
             }
         }
-        let due = pause;
-        pause = if is_settled { FIRST_PAUSE } else { LAST_PAUSE.min(2 * pause) };
+        let due = orama_failure::pause(FIRST_PAUSE, LAST_PAUSE, failures);
+        failures = if is_settled { 0 } else { failures.saturating_add(1) };
         tokio::select! {
             _ = node.changed() => {}
             _ = profiles.changed() => {}

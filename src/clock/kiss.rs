@@ -31,7 +31,7 @@ impl Kisses {
         servers.retain(|_, (at, _)| now < *at + 2 * LONGEST_PAUSE);
         let pause = match (kiss, servers.get(server)) {
             (Kiss::Deny, _) => LONGEST_PAUSE,
-            (Kiss::Rate, Some((_, pause))) => LONGEST_PAUSE.min(2 * *pause),
+            (Kiss::Rate, Some((_, last))) => orama_failure::pause(*last, LONGEST_PAUSE, 1),
             (Kiss::Rate, None) => FIRST_PAUSE,
         };
         tracing::warn!(

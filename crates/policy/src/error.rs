@@ -138,25 +138,10 @@ pub(crate) fn position(text: &str, offset: usize) -> (u32, u32) {
 
 /// `did you mean …?` when a known name is near enough to be a slip.
 pub(crate) fn did_you_mean<'n>(wrong: &str, known: impl Iterator<Item = &'n str>) -> Option<String> {
-    let (distance, best) = known.map(|name| (distance(wrong, name), name)).min()?;
+    // The cut bounds the work for a name from an author's file.
+    let wrong = &wrong[..wrong.floor_char_boundary(64)];
+    let (distance, best) = known.map(|name| (strsim::levenshtein(wrong, name), name)).min()?;
     (distance <= 1 + best.len() / 4).then(|| format!("did you mean `{best}`?"))
-}
-
-/// Levenshtein distance; a name of an author's file is cut at 64 bytes to bound the work.
-fn distance(left: &str, right: &str) -> usize {
-    let left: Vec<u8> = left.bytes().take(64).collect();
-    let right: Vec<u8> = right.bytes().take(64).collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (i, a) in left.iter().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, b) in right.iter().enumerate() {
-            let substituted = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = substituted.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]

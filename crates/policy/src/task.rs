@@ -18,8 +18,9 @@ const NAME_LIMIT_BYTES: usize = 24;
 const DEFAULT_TIMEOUT_SECONDS: u64 = 3600;
 const RETRIES_MAX: u64 = 10;
 const CATCH_UP_SECONDS: std::ops::RangeInclusive<u64> = 60..=366 * 86_400;
-/// The pause before the first retry, which doubles up to the second. Kubernetes has the same for a Job.
-const RETRY_PAUSES: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(360)];
+/// The pause before the first retry, which doubles up to the longest. Kubernetes has the same for a Job.
+const FIRST_RETRY_PAUSE: Duration = Duration::from_secs(10);
+const LONGEST_RETRY_PAUSE: Duration = Duration::from_secs(360);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -86,7 +87,7 @@ impl Task {
 
     /// Returns the pause after that many failed attempts.
     pub fn retry_pause(failures: u32) -> Duration {
-        RETRY_PAUSES[0].saturating_mul(1 << failures.saturating_sub(1).min(16)).min(RETRY_PAUSES[1])
+        orama_failure::pause(FIRST_RETRY_PAUSE, LONGEST_RETRY_PAUSE, failures.saturating_sub(1))
     }
 
     /// Returns the longest that a run can take, if each attempt needs this grace to stop.
