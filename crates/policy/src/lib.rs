@@ -54,7 +54,7 @@ pub use entrypoint::Entrypoint;
 pub use error::PolicyError;
 pub use explain::{Answer, CallExplanation, Line, RuleExplanation, Section, explain, explain_call};
 pub use job::Job;
-pub use lint::{Finding, Severity, Source, lint, lint_directory, lint_with_upgrade_advice};
+pub use lint::{Finding, Severity, Source, lint, lint_directory};
 pub use load::{Loaded, Refused, declared_name, load_dir, read_bounded, toml_files};
 pub use names::{Capability, Device, Signal, is_interpreter};
 pub use network::Network;

@@ -6,7 +6,6 @@ mod needs;
 mod profile;
 mod seccomp;
 mod sockets;
-mod upgrade;
 
 use std::ops::Range;
 
@@ -64,20 +63,15 @@ pub struct Source {
 
 /// Checks each file, and the files against each other. Findings are ordered by file, then by position.
 pub fn lint(sources: &[Source]) -> Vec<Finding> {
-    findings(sources, |_, _| (), false)
+    findings(sources, false)
 }
 
-/// Like [`lint`], and also reports where a profile may rely on a default that a later release has tightened.
-pub fn lint_with_upgrade_advice(sources: &[Source]) -> Vec<Finding> {
-    findings(sources, upgrade::lint, false)
-}
-
-/// Like [`lint_with_upgrade_advice`], for all the profiles of a node: whatever [`crate::load_dir`] refuses is an error.
+/// Like [`lint`], for all the profiles of a node: whatever [`crate::load_dir`] refuses is an error.
 pub fn lint_directory(sources: &[Source]) -> Vec<Finding> {
-    findings(sources, upgrade::lint, true)
+    findings(sources, true)
 }
 
-fn findings(sources: &[Source], also: fn(&mut Findings<'_>, &Profile<'_>), complete: bool) -> Vec<Finding> {
+fn findings(sources: &[Source], complete: bool) -> Vec<Finding> {
     let texts: Vec<_> = sources.iter().map(text).collect();
     let mut findings = Vec::new();
     let mut good = Vec::new();
@@ -91,7 +85,6 @@ fn findings(sources: &[Source], also: fn(&mut Findings<'_>, &Profile<'_>), compl
                     let errors = sets::check(stem, &source.file, text).err().unwrap_or_default();
                     list.found.extend(errors.into_iter().map(of_error));
                 } else if let Some(profile) = one(&mut list, source, text) {
-                    also(&mut list, &profile);
                     good.push(profile);
                 }
             }

@@ -10,4 +10,3 @@ mod ports;
 mod revision;
 mod schema;
 mod shipped;
-mod upgrade;
