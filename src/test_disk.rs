@@ -11,7 +11,7 @@ pub fn run(program: &str, arguments: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Writes the root image of a release that stores no settings to the file `a` in `folder`, and adds its good
+/// Writes the root image of a release with this `agent.toml` to the file `a` in `folder`, and adds its good
 /// boot entry to the FAT image `esp`.
 pub fn put_previous_release(folder: &Path, agent_toml: &str) {
     let at = |name: &str| folder.join(name).to_str().unwrap().to_owned();

@@ -91,7 +91,7 @@ pub async fn run_on(
     for network in seeded.network.iter_mut().chain([&mut config.network]) {
         orama_uplink::pin_card(network, Path::new("/sys"));
     }
-    let (partition, record) = disk.map(|disk| Esp::of(disk, running, &console).into()).unzip();
+    let (partition, record) = disk.map(|disk| Esp::of(disk).into()).unzip();
     let keeper = Keeper::boot(partition.as_deref(), config, &seeded, facts, &*console);
     let profiles = orama_policy::load_dir(&settings.policies)?;
     let (policies, roster) = roster::of(&profiles, facts);

@@ -23,7 +23,6 @@ use tokio::sync::watch;
 
 use super::*;
 use crate::settings::Esp;
-use crate::test_disk::put_previous_release;
 
 #[path = "read_tests.rs"]
 mod reading;
@@ -105,13 +104,6 @@ impl Machine {
         machine
     }
 
-    /// Returns a machine that was enrolled by a release that has its owner only in its image.
-    fn of_previous_release(agent_toml: &str) -> Self {
-        let machine = Self { is_enrolled: true.into(), ..Self::flashed("") };
-        put_previous_release(machine.folder.path(), agent_toml);
-        machine
-    }
-
     fn at(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
@@ -142,7 +134,7 @@ impl Machine {
         let seeds = read(Some(&self.disk.esp), devices, &**said);
         let network = seeds.configure(&mut config);
         let is_new = !std::mem::replace(&mut *self.is_enrolled.lock().unwrap(), true);
-        let [_, record] = Esp::of(&self.disk, (Slot::B, agent_toml), &(said.clone() as _));
+        let [_, record] = Esp::of(&self.disk);
         let mut ownership = Ownership::of_image(&config, agent_toml, record, said.clone());
         let claim = claim::wait((Ipv4Addr::LOCALHOST, 0).into(), &**said);
         ownership.settle(seeds, || is_new, &mut config, claim, &**said).await.unwrap();
@@ -270,28 +262,6 @@ fn only_a_release_changes_whom_a_node_trusts_and_a_rollback_undoes_it() {
     let built_in = Machine::flashed("");
     built_in.boot(&owner(ALICE));
     assert_eq!(built_in.boot("").trusts(), [ALICE, ALICE]);
-}
-
-#[test]
-fn a_generic_release_takes_owner_and_signers_from_the_previous_release() {
-    let machine = Machine::of_previous_release(&(owner(ALICE) + &signer(BOB)));
-    machine.attach("iso", owner(BOB), NETWORK);
-    let boot = machine.boot("# 1");
-    assert!(boot.trusts() == [ALICE, BOB] && !boot.said.contains("REBOOT"), "{}", boot.said);
-    fs::write(&machine.disk.rootfs_a, "").unwrap();
-    assert_eq!(machine.boot("# 2").trusts(), [ALICE, BOB]);
-}
-
-#[test]
-fn a_release_that_cannot_read_the_previous_owner_fails_its_boot_and_records_nobody() {
-    let machine = Machine::of_previous_release(&owner(ALICE));
-    let slot = fs::read(&machine.disk.rootfs_a).unwrap();
-    fs::write(&machine.disk.rootfs_a, vec![0; slot.len()]).unwrap();
-    let said = machine.boot("").said;
-    assert!(said.contains("does not match the root hash") && said.contains("REBOOT"), "{said}");
-    fs::write(&machine.disk.rootfs_a, slot).unwrap();
-    let boot = machine.boot("");
-    assert!(boot.trusts() == [ALICE, ALICE] && !boot.said.contains("REBOOT"), "{}", boot.said);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Preserves a node's network, update URL, window and channel across updates and rollbacks, and decides which
 //! network it uses or tries. This module does no I/O. The values needed before the unlock are stored on the
-//! boot partition, in a file that earlier releases leave alone. That copy is not authenticated, so the
+//! boot partition. That copy is not authenticated, so the
 //! volume's copy corrects it after the unlock.
 
 use std::net::Ipv4Addr;
@@ -134,8 +134,7 @@ impl Keeper {
             problems,
             progress: Some(Progress { sequence, network }),
         };
-        let for_partition =
-            self.kept.for_next_boot(&self.running, self.next.clone(), settings).for_rollback(sequence);
+        let for_partition = self.kept.for_next_boot(&self.running, self.next.clone(), settings);
         let kind = Kind::Network { old: self.running.clone(), new, is_retry: self.next.is_some() };
         let report = NetworkReport { for_volume: self.kept.clone(), for_partition, in_use };
         (report, needs_trial.then_some(Change { sequence, kind }))

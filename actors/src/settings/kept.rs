@@ -8,8 +8,6 @@ use orama_config::settings::{Guardian, Settings, Update};
 use orama_config::{Config, Time};
 use serde::{Deserialize, Serialize};
 
-const ETHERNET_MTU: u16 = 1500;
-
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
     /// The last network that is known to work.
@@ -17,12 +15,10 @@ pub struct Kept {
     /// The node's own network, saved while the owner's settings override it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub original: Option<UplinkConfig>,
-    /// The seed's network as of its last change. Earlier releases detect a changed seed by comparing with
-    /// this.
+    /// The seed's network as of its last change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seed: Option<UplinkConfig>,
-    /// The last seed that this release read completely. It is absent after an earlier release, which
-    /// understood less of a config drive.
+    /// The last seed that was read completely. A file of release 0.3 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seen: Option<Seeded>,
     /// A static network from the provider. While its address is in use, the node also runs DHCP on its other
@@ -40,8 +36,7 @@ pub struct Kept {
     pub time: Option<Time>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_down_seconds: Option<u32>,
-    /// The real values, when the other fields have been adapted for release 0.3 by [`Self::for_rollback`].
-    /// That release drops this field when it changes any of the others.
+    /// Releases 0.4 to 0.6 may have stored the real values here, and stand-ins in the other fields. The boot takes them out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub actual: Option<Box<Kept>>,
 }
@@ -139,25 +134,6 @@ impl Kept {
             time: settings.time.clone(),
             hold_down_seconds: settings.guardian.hold_down.and_then(|span| span.as_secs().try_into().ok()),
             ..self.clone()
-        }
-    }
-
-    /// Adapts the boot partition's copy so that release 0.3 stays reachable after a rollback. Given a private
-    /// static address with DHCP on other interfaces, that release would bring up only the private address. It
-    /// is therefore given DHCP, and the static network is marked as failed in these settings, so that it is
-    /// tried only if no peer answers.
-    pub fn for_rollback(self, sequence: u64) -> Self {
-        let fixed = self.network.clone();
-        if !self.beside_dhcp.as_ref().is_some_and(|it| it.has_address_of(&fixed)) {
-            return self;
-        }
-        let (dns, mtu) = (fixed.dns.clone(), fixed.mtu.filter(|mtu| *mtu < ETHERNET_MTU));
-        let why = Some("this release has no DHCP on the other cards".into());
-        Self {
-            network: UplinkConfig { dns, mtu, ..UplinkConfig::default() },
-            next: Some(Next { network: fixed, sequence, boots: 0, failed: true, why }),
-            actual: Some(Box::new(self.clone())),
-            ..self
         }
     }
 

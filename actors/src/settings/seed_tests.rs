@@ -33,11 +33,6 @@ async fn a_changed_seed_is_the_way_back_in() {
     assert_eq!(machine.boot_seeded("", Some("192.0.2.99/24")).network, first);
     assert_eq!(machine.boot_seeded("", Some(second)).unlock().await.progress(), NetworkChange::Done);
     assert_eq!(machine.boot("").network, second);
-
-    let updated = Machine::new().with_previous_release(STATIC);
-    for _ in 0..2 {
-        assert_eq!(updated.boot_seeded("", Some(first)).unlock().await.network, "203.0.113.7/24");
-    }
 }
 
 #[actix::test]
@@ -91,7 +86,7 @@ async fn dhcp_beside_a_private_address_follows_the_drive_and_survives_a_failed_c
 
 #[actix::test]
 async fn a_drive_that_was_unreadable_at_the_first_unlock_does_not_count_as_changed() {
-    for machine in [Machine::of_earlier_release(), Machine::new().with_previous_release(""), Machine::new()] {
+    for machine in [Machine::of_earlier_release(), Machine::new()] {
         machine.boot_with("", &incomplete(None)).unlock().await;
         let readable = machine.boot_seeded("", Some(PRIVATE));
         assert_eq!((readable.network.as_str(), other(&readable).as_deref()), ("dhcp", Some(PRIVATE)));
@@ -117,15 +112,13 @@ async fn what_is_left_of_an_unreadable_seed_is_only_a_last_resort() {
 }
 
 #[actix::test]
-async fn with_a_damaged_boot_partition_an_updated_node_still_tries_its_seed() {
+async fn with_a_damaged_boot_partition_a_node_uses_its_seed() {
     let machine = Machine::new();
     machine.boot_beside(PRIVATE).unlock().await;
-    let machine = machine.with_previous_release("");
     machine.partition.write(b"{").unwrap();
-    let cut_off = machine.boot_beside(PRIVATE);
-    assert_eq!(cut_off.keeper(Keeper::alternate), fixed(PRIVATE));
-    assert_eq!(beside(&cut_off), Some(fixed(PRIVATE)));
-    assert_eq!(cut_off.unlock().await.progress(), NetworkChange::Done);
+    let boot = machine.boot_beside(PRIVATE);
+    assert_eq!((boot.network.as_str(), beside(&boot)), (PRIVATE, Some(fixed(PRIVATE))));
+    assert_eq!(boot.unlock().await.progress(), NetworkChange::Done);
 }
 
 #[actix::test]
@@ -138,25 +131,18 @@ async fn a_doubtful_seed_that_is_in_use_does_not_hide_a_failed_network() {
 }
 
 #[actix::test]
-async fn a_rollback_finds_dhcp_and_then_the_private_address_and_this_release_finds_both() {
-    let machine = Machine::of_earlier_release();
-    machine.boot("").unlock().await;
-    machine.boot_beside(PRIVATE).unlock().await.set(1, "guardian.committee = 6").await;
-    let Kept { network, next, seed, .. } = on_partition(&machine);
-    assert_eq!((network, seed), (UplinkConfig::default(), Some(fixed(PRIVATE))));
-    assert_eq!(next.map(|it| (it.network, it.sequence, it.failed)), Some((fixed(PRIVATE), 1, true)));
+async fn the_real_values_are_read_from_a_file_with_stand_ins() {
+    let machine = Machine::new();
+    machine.boot_beside(PRIVATE).unlock().await;
+    let next = serde_json::json!({ "network": fixed(PRIVATE), "boots": 0, "failed": true });
+    let file = serde_json::json!({ "network": {}, "next": next, "actual": on_partition(&machine) });
+    machine.partition.write(file.to_string().as_bytes()).unwrap();
 
-    let again = machine.boot_beside(PRIVATE);
-    assert_eq!((again.network.as_str(), other(&again)), (PRIVATE, None));
-    let again = again.unlock().await;
-    assert!(again.progress() == NetworkChange::Done && again.facts.node.get().alarms.is_empty());
-
-    // Counting a boot also writes the file, which must stay in the form that release 0.3 needs.
-    again.set(2, MOVED).await.tried(Outcome::Alone).await;
-    for expected in ["198.51.100.9/24", PRIVATE] {
-        assert_eq!(machine.boot_beside(PRIVATE).network, expected);
-        assert_eq!(on_partition(&machine).network, UplinkConfig::default());
-    }
+    let boot = machine.boot_beside(PRIVATE);
+    assert_eq!((boot.network.as_str(), other(&boot), beside(&boot)), (PRIVATE, None, Some(fixed(PRIVATE))));
+    let boot = boot.unlock().await;
+    assert!(boot.progress() == NetworkChange::Done && boot.facts.alarms.active().is_empty());
+    assert_eq!(on_partition(&machine).network, fixed(PRIVATE));
 }
 
 #[actix::test]
@@ -187,10 +173,11 @@ async fn a_drive_that_only_adds_or_removes_dhcp_is_undone_if_no_peer_answers() {
 }
 
 #[actix::test]
-async fn the_volume_restores_dhcp_beside_the_address_that_a_rollback_left() {
+async fn the_volume_restores_dhcp_beside_the_address_that_the_boot_partition_lacks() {
     let machine = Machine::new();
     machine.boot_beside(PRIVATE).unlock().await;
-    let rewritten = Kept { actual: None, seen: None, beside_dhcp: None, ..on_partition(&machine) };
+    let rewritten =
+        Kept { network: UplinkConfig::default(), seen: None, beside_dhcp: None, ..on_partition(&machine) };
     machine.partition.write(&serde_json::to_vec(&rewritten).unwrap()).unwrap();
     let node = machine.boot_beside(PRIVATE).unlock().await.set(1, "guardian.committee = 6").await;
     assert_eq!((node.network.as_str(), node.progress()), ("dhcp", NetworkChange::Pending));

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::time::Duration;
 
 use orama_config::Config;
-use orama_protocol::alarms::AlarmName;
 use orama_volume::vault::AGENT_DIRECTORY;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -35,30 +33,21 @@ impl Keeper {
         facts: &Facts,
         console: &dyn Console,
     ) -> Self {
-        let (image, say) =
-            (Kept::of_image(config), |text: &String| console.line(&format!("settings: {text}")));
+        let image = Kept::of_image(config);
+        let say = |text: &String| console.line(&format!("settings: {text}"));
         let stored = partition.and_then(|it| read_partition(it).inspect_err(say).ok().flatten());
-        // On the first boot after a release that stored no values, import them from that release's
-        // configuration. Nothing that grants trust is imported.
-        let imported = || {
-            let previous = partition?.previous_config().inspect_err(|why| {
-                let next = "check `orama config status`, and set what differs with `orama config apply`";
-                let text = format!("cannot import the previous release's settings: {why}; {next}");
-                facts.alarms.raise_for(AlarmName::SETTINGS_IMPORT, &text, Duration::from_secs(24 * 3600));
-            });
-            previous.ok()?.as_ref().map(Kept::of_image)
-        };
-        let earlier = stored.map(|mut kept| kept.actual.take().map_or(kept, |it| *it)).or_else(imported);
+        let stored = stored.map(|mut kept| kept.actual.take().map_or(kept, |it| *it));
         let new = || Kept {
             seed: seed.network.clone(),
             seen: Some(seed.clone()).filter(|it| !it.is_incomplete),
             beside_dhcp: seed.beside_dhcp(),
             ..image.clone()
         };
-        let mut kept = earlier.unwrap_or_else(new).or_image(&image);
+        let mut kept = stored.unwrap_or_else(new).or_image(&image);
         let mut trying = kept.count_boot();
-        if let Some((partition, next)) = partition.zip(kept.next.as_ref().filter(|next| !next.failed))
-            && write_partition(partition, &kept.clone().for_rollback(next.sequence)).inspect_err(say).is_err()
+        if let Some(partition) = partition
+            && kept.next.as_ref().is_some_and(|next| !next.failed)
+            && write_partition(partition, &kept).inspect_err(say).is_err()
         {
             // The boot could not be counted, so skip the trial, or every boot would repeat it.
             trying = None;

@@ -30,8 +30,6 @@ const OTHER_UPDATES: &str = "[update]\nurl = 'https://other.example'\n";
 #[derive(Default)]
 pub(crate) struct Partition {
     file: Mutex<Option<Vec<u8>>>,
-    /// The `agent.toml` of the release in the other slot.
-    previous: Option<String>,
 }
 
 impl BootPartition for Partition {
@@ -42,10 +40,6 @@ impl BootPartition for Partition {
     fn write(&self, bytes: &[u8]) -> Result<(), String> {
         *lock(&self.file) = Some(bytes.into());
         Ok(())
-    }
-
-    fn previous_config(&self) -> Result<Option<Config>, String> {
-        Ok(self.previous.as_deref().map(config))
     }
 }
 
@@ -87,13 +81,6 @@ impl Machine {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir(folder.path().join(AGENT_DIRECTORY)).unwrap();
         Self { folder, partition: Arc::default() }
-    }
-
-    fn with_previous_release(self, config: &str) -> Self {
-        Self {
-            partition: Arc::new(Partition { previous: Some(config.into()), ..Default::default() }),
-            ..self
-        }
     }
 
     fn boot(&self, image: &str) -> Boot {
@@ -226,16 +213,6 @@ async fn a_release_fills_in_a_missing_url_but_gives_no_dhcp_node_an_address() {
     machine.boot("").unlock().await;
     assert_eq!(machine.boot(&format!("{STATIC}{OWN_UPDATES}")).unlock().await.network, "dhcp");
     assert_eq!(machine.boot("").unlock().await.updates(), own_updates());
-}
-
-#[actix::test]
-async fn imported_settings_outlive_the_previous_slot() {
-    let machine = Machine::new().with_previous_release(&format!("{STATIC}{OWN_UPDATES}"));
-    assert_eq!(machine.boot(OTHER_UPDATES).network, "203.0.113.7/24", "the power fails before unlock");
-    assert_eq!(machine.boot(OTHER_UPDATES).unlock().await.updates(), own_updates());
-    let file = machine.partition.read().unwrap().into();
-    let overwritten = Machine { partition: Arc::new(Partition { file, previous: None }), ..machine };
-    assert_eq!(overwritten.boot("").network, "203.0.113.7/24");
 }
 
 #[actix::test]

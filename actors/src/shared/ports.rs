@@ -9,7 +9,6 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 use futures_util::future::LocalBoxFuture;
-use orama_config::Config;
 use orama_config::network::UplinkConfig;
 use orama_mesh::{InterfaceStatus, PeerConfig, PublicKey, WgConfig};
 use orama_protocol::peers::Reach;
@@ -33,13 +32,10 @@ pub trait Power: Send + Sync {
     fn power_off(&self, why: &str);
 }
 
-/// Access to one file on the boot partition, which anyone with the disk can edit, and to the configuration of
-/// the release in the other slot.
+/// Access to one file on the boot partition, which anyone with the disk can edit.
 pub trait BootPartition: Send + Sync {
     fn read(&self) -> Result<Option<Vec<u8>>, String>;
     fn write(&self, bytes: &[u8]) -> Result<(), String>;
-    /// The verified `agent.toml` of the release in the other slot, if there is one.
-    fn previous_config(&self) -> Result<Option<Config>, String>;
 }
 
 /// The machine's own network, over which the mesh runs.

@@ -26,8 +26,6 @@ pub struct Ownership {
     root_hash: String,
     image: Trusted,
     running: Trusted,
-    /// Why the previous release's owner could not be read, if nothing else names one.
-    import_failure: Option<String>,
 }
 
 impl Ownership {
@@ -38,7 +36,7 @@ impl Ownership {
         power: Arc<dyn Power>,
     ) -> Self {
         let (image, root_hash) = (Trusted::of_image(config), root_hash.into());
-        Self { partition, power, root_hash, running: image.clone(), image, import_failure: None }
+        Self { partition, power, root_hash, running: image.clone(), image }
     }
 
     /// Sets the owner, signers and gateway in `config`. A new node with neither owner nor gateway waits for
@@ -75,11 +73,7 @@ impl Ownership {
             let kept = match self.on_partition().inspect_err(say).ok().flatten() {
                 Some(record) => record.of(&self.root_hash),
                 None if config.gateway.is_some() => Trusted::default(),
-                None => {
-                    let previous = self.of_previous_release().inspect_err(say);
-                    self.import_failure = previous.clone().err().filter(|_| named[0].owner.is_none());
-                    previous.unwrap_or_default().or(named[0].clone())
-                }
+                None => named[0].clone(),
             };
             self.running = self.image.clone().or(kept);
         }
@@ -115,12 +109,6 @@ impl Ownership {
     }
 
     fn compare(&self, stored: Option<Record>, volume_root: &Path) -> (bool, Result<(), String>) {
-        // The previous release's owner could not be read, and a record written without it would be permanent.
-        // Reboot to read it again, which costs the release's trial one boot attempt.
-        if let (None, Some(why)) = (&stored, &self.import_failure) {
-            self.power.reboot(why);
-            return (false, Err(why.clone()));
-        }
         let recorded = stored.as_ref().map(|record| self.image.clone().or(record.of(&self.root_hash)));
         let trusted = recorded.unwrap_or_else(|| self.running.clone());
         let record = stored.clone().unwrap_or_default().with(&self.root_hash, trusted.clone());
@@ -156,13 +144,5 @@ impl Ownership {
         let checked =
             written.and_then(|()| is_kept().then_some(()).ok_or("it reads back differently".into()));
         checked.map_err(|why| format!("cannot record the owner on the boot partition: {why}"))
-    }
-
-    /// Reads the owner from the previous release's verified root, the only source if that release wrote no
-    /// record.
-    fn of_previous_release(&self) -> Result<Trusted, String> {
-        let previous = self.partition.previous_config();
-        let previous = previous.map_err(|why| format!("cannot read the previous release's owner: {why}"))?;
-        Ok(previous.as_ref().map(Trusted::of_image).unwrap_or_default())
     }
 }

@@ -67,7 +67,7 @@ impl PartialEq for Values {
 }
 
 /// Adds the `current` credentials that an operator's `file` does not name, as their values may exist nowhere else.
-/// An empty table removes them all, and is left out, since release 0.4 refuses settings that have it.
+/// An empty table removes them all, and is left out.
 pub(super) fn merge(current: &Table, mut file: Table) -> Table {
     let kept = current.get(TABLE).and_then(Value::as_table).cloned().unwrap_or_default();
     let mut services = match file.remove(TABLE) {

@@ -415,7 +415,6 @@ impl Document {
     }
 
     fn validate(mut public: Table, current: &Self) -> Result<Self, SettingsError> {
-        respell(&mut public);
         let mut secrets = BTreeMap::new();
         check_tables(&public)?;
         for (path, value) in secret_values("", &mut public) {
@@ -638,23 +637,6 @@ fn credential_key(service: &str, name: &str) -> String {
 fn dotted(prefix: &str, key: &str) -> String {
     let bare = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte));
     if bare { format!("{prefix}{key}") } else { format!("{prefix}{key:?}") }
-}
-
-/// Signed settings also reach nodes of earlier releases, which read windows and durations in one spelling only.
-fn respell(tables: &mut Table) {
-    let mut rewrite = |table: &str, key: &str, portable: fn(&str) -> Option<String>| {
-        if let Some(value) = tables.get_mut(table).and_then(|table| table.get_mut(key))
-            && let Some(text) = value.as_str().and_then(portable)
-        {
-            *value = Value::String(text);
-        }
-    };
-    rewrite("update", "window", Window::portable);
-    rewrite("guardian", "hold_down", machine::portable_span);
-    for group in ["label", "node"] {
-        let Some(parts) = tables.get_mut(group).and_then(Value::as_table_mut) else { continue };
-        parts.iter_mut().filter_map(|(_, part)| part.as_table_mut()).for_each(respell);
-    }
 }
 
 fn one_line(error: &toml::de::Error) -> String {

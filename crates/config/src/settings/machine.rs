@@ -148,18 +148,6 @@ fn committee<'de, D: Deserializer<'de>>(input: D) -> Result<Option<usize>, D::Er
     checked(input, check).map(Some)
 }
 
-/// The same time as a whole number of `s`, `m` or `h`, which is all that earlier releases read; `text` itself if it is one.
-pub(super) fn portable_span(text: &str) -> Option<String> {
-    let compact = text.replace(' ', "").to_ascii_lowercase();
-    let seconds = parse_span(&compact)?.as_secs();
-    if compact.strip_suffix(['s', 'm', 'h']).is_some_and(|it| it.bytes().all(|byte| byte.is_ascii_digit())) {
-        return Some(text.to_owned());
-    }
-    let (unit, size) =
-        [('h', 3600), ('m', 60), ('s', 1)].into_iter().find(|(_, size)| seconds.is_multiple_of(*size))?;
-    Some(format!("{}{unit}", seconds / size))
-}
-
 fn span<'de, D: Deserializer<'de>>(input: D) -> Result<Option<Duration>, D::Error> {
     let text = String::deserialize(input)?.replace(' ', "").to_ascii_lowercase();
     let problem =
