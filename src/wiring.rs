@@ -74,7 +74,6 @@ pub async fn run_on(
     platform.attend(&registry);
 
     let system = platform.system()?;
-    let running = (system.image.slot, system.root_hash.as_str());
     let (disk, config) = (platform.boot_disk(), &mut settings.config);
     if let Some(disk) = disk
         && trial::booted(&disk.esp, &system.root_hash).is_some()

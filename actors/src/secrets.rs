@@ -33,8 +33,8 @@ use crate::shared::facts::secrets::messages::{
     Apply, Commit, GetClusterSecret, Issue, Need, SecretsLink, Settle, Take, WakePeers,
 };
 use crate::shared::facts::{
-    AlarmBook, ClusterMembership, Facts, LocalNode, OwnerDecisions, ServicePlacement, ServiceProfiles,
-    ServiceStates, Statements,
+    AlarmBook, ClusterMembership, Facts, LocalNode, ServicePlacement, ServiceProfiles, ServiceStates,
+    Statements,
 };
 pub use crate::shared::keyring::{self as store, agent_token, credentials, provision};
 use crate::shared::roles::NodeRoles;
@@ -46,7 +46,6 @@ crate::shared::facts::claim_publisher!(Secrets);
 
 /// Returns a grant request, which authenticates the node's key to the holder of the X25519 key `reader`.
 pub async fn request(facts: &Facts, reader: PublicKey) -> Result<GrantRequest, SecretsError> {
-    check_rollback(&facts.node, &facts.decisions, &facts.secrets)?;
     ask(&facts.secrets, Apply(reader)).await
 }
 
@@ -62,9 +61,6 @@ pub async fn answer_line(facts: &Facts, line: &[u8]) -> Option<Zeroizing<Vec<u8>
 /// Applies a grant that came with the agent token, and prompts the other nodes to request theirs from this
 /// one.
 pub async fn accept(facts: &Facts, grant: Grant) -> Result<(), SecretsError> {
-    if grant.epoch > 0 {
-        check_rollback(&facts.node, &facts.decisions, &facts.secrets)?;
-    }
     ask(&facts.secrets, Take { grant, peer: None }).await.map(|_| wake_peers(&facts.secrets))
 }
 
@@ -76,19 +72,6 @@ pub async fn commit(facts: &Facts, epoch: u64) -> Result<(), SecretsError> {
 /// Prompts the peers on a best-effort basis. A node that misses this asks on its own within seconds.
 fn wake_peers(secrets: &Secrets) {
     let _ = link(secrets).and_then(|link| Takes::<WakePeers>::tell(&*link, WakePeers));
-}
-
-/// Refuses a rotation while the node could roll back to a release that predates rotations, since that would
-/// lose the new secrets.
-fn check_rollback(
-    node: &LocalNode,
-    decisions: &OwnerDecisions,
-    secrets: &Secrets,
-) -> Result<(), SecretsError> {
-    let volume_root = secrets.state(PUBLISHER).volume_root.get().filter(|_| node.get().volume_ready);
-    let is_safe = crate::shared::finalize::keeps_secrets(volume_root.ok_or(SecretsError::Locked)?)
-        || decisions.finalized();
-    if is_safe { Ok(()) } else { Err(SecretsError::NotFinalized) }
 }
 
 async fn ask<M, T: Send>(secrets: &Secrets, message: M) -> Result<T, SecretsError>

@@ -144,21 +144,18 @@ async fn wait_for_settings(inputs: &Inputs) {
     let began = orama_runtime::now();
     while let Some(view) = View::of(inputs)
         && orama_runtime::elapsed(began) < SETTINGS_LIMIT
-        && ask(&view.witnesses, record_of).await.iter().any(|(reply, _)| reply.revision > view.revision)
+        && ask(&view.witnesses, record_of).await.iter().any(|reply| reply.revision > view.revision)
     {
         tokio::time::sleep(FIRST_PAUSE).await;
     }
 }
-
-/// A node's record, and whether that node runs a release before 0.6.
-type Reply = (ServingNodes, bool);
 
 /// Decides and publishes the record. It asks the witnesses only if it must, and then the other nodes only if it must.
 async fn decide(
     placement: &ServicePlacement,
     record: &ServingNodes,
     view: &View,
-    record_of: impl AsyncFn(Ipv4Addr) -> Option<Reply> + Copy,
+    record_of: impl AsyncFn(Ipv4Addr) -> Option<ServingNodes> + Copy,
 ) -> Decision {
     let (record, mut replies) = (machine::with_proposals(record, view), Replies::default());
     let mut decision = machine::decide(&record, view, &replies);
@@ -168,13 +165,8 @@ async fn decide(
         }
         placement.publish_serving_record(PUBLISHER, record.clone());
         publish_destinations(placement, &record, view);
-        for (reply, is_older) in ask(nodes, record_of).await {
-            replies.has_older_node |= is_older;
-            if are_witnesses { &mut replies.witnesses } else { &mut replies.others }.push(reply);
-        }
-        if replies.has_older_node && view.is_new {
-            return Box::pin(decide(placement, &record, &view.with_own_node_last(), record_of)).await;
-        }
+        let records = if are_witnesses { &mut replies.witnesses } else { &mut replies.others };
+        records.extend(ask(nodes, record_of).await);
         decision = machine::decide(&record, view, &replies);
     }
     placement.publish_serving_record(PUBLISHER, machine::with_proposals(&decision.record, view));
@@ -183,21 +175,21 @@ async fn decide(
 }
 
 /// Returns the replies of the nodes that answer.
-async fn ask(nodes: &[Ipv4Addr], record_of: impl AsyncFn(Ipv4Addr) -> Option<Reply>) -> Vec<Reply> {
+async fn ask(
+    nodes: &[Ipv4Addr],
+    record_of: impl AsyncFn(Ipv4Addr) -> Option<ServingNodes>,
+) -> Vec<ServingNodes> {
     join_all(nodes.iter().map(|node| record_of(*node))).await.into_iter().flatten().collect()
 }
 
-async fn record_of(node: Ipv4Addr) -> Option<Reply> {
-    let record = peers::request(node, SERVING).send::<ServingNodes>().await.ok()?;
-    let is_older = record.is_none();
-    let record = record.unwrap_or_default();
+async fn record_of(node: Ipv4Addr) -> Option<ServingNodes> {
+    let record = peers::request(node, SERVING).send::<ServingNodes>().await.ok()??;
     if !record.services.is_empty() {
-        return Some((record, is_older));
+        return Some(record);
     }
-    // A node without any choice, as one of an earlier release, still tells which settings it has.
+    // A node without any choice still reports which settings it has.
     let progress = peers::request(node, SETTINGS).send::<Progress>().await.ok()?;
-    let revision = progress.map_or(0, |it| it.sequence);
-    Some((ServingNodes { revision, ..record }, is_older))
+    Some(ServingNodes { revision: progress.map_or(0, |it| it.sequence), ..record })
 }
 
 /// Runs `work` on a blocking thread, and logs its failure.

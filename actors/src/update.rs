@@ -22,7 +22,7 @@ use orama_release::{DEFAULT_CHANNEL, Trust};
 use crate::boot::ShutDown;
 use crate::describe;
 use crate::shared::facts::{
-    AlarmBook, Facts, KeyReports, LocalCopies, LocalNode, NodeIntentions, OwnerDecisions, ServicePlacement,
+    AlarmBook, Facts, KeyReports, LocalNode, NodeIntentions, OwnerDecisions, ServicePlacement,
     ServiceProfiles, ServiceStates, Statements,
 };
 use crate::shared::lifecycle::machine::{Exit, Phase};
@@ -98,7 +98,6 @@ struct Inputs {
     intentions: NodeIntentions,
     profiles: ServiceProfiles,
     placement: ServicePlacement,
-    copies: LocalCopies,
     states: ServiceStates,
 }
 
@@ -115,7 +114,6 @@ impl From<Links> for Inputs {
             intentions: facts.intentions,
             profiles: facts.profiles,
             placement: facts.placement,
-            copies: facts.copies,
             states: facts.states,
         }
     }

@@ -23,7 +23,7 @@ use super::{NodeContext, refuse};
 /// How long a step waits for the previous one, such as an import that it has just cancelled.
 const TURN_LIMIT: Duration = Duration::from_secs(20);
 
-/// The rest of the query. A gateway of 0.5 sets none of it.
+/// The rest of the query.
 #[derive(serde::Deserialize)]
 pub struct Options {
     /// For `pack`: the gateway can read an export. For `read`: it reads one.

@@ -13,7 +13,7 @@ use orama_wallet::statement::Deed;
 
 use super::NodeContext;
 
-/// The signature at genesis also covers an adoption that follows within this time, as older CLIs expect.
+/// The signature at genesis also covers an adoption that follows within this time.
 const ADOPTION: Duration = Duration::from_secs(3600);
 
 /// Checks a command other than `status`. A command that carries its own signature is verified later.

@@ -38,7 +38,6 @@ fn answer(result: Result<impl Serialize, SecretsError>) -> HttpResponse {
             tracing::warn!("{}", describe(&error));
             let code = match error {
                 SecretsError::Locked => ErrorCode::NodeLocked,
-                SecretsError::NotFinalized => ErrorCode::NotFinalized,
                 _ => code_of_status(error.status()),
             };
             refuse(code, describe(&error))

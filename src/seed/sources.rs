@@ -149,7 +149,7 @@ pub fn read(esp: Option<&Path>, devices: Vec<PathBuf>, console: &dyn Console) ->
 }
 
 /// Prints the problems found in a seed. `orama image customize` would refuse such a seed, but a node still
-/// uses it, because earlier releases did.
+/// uses it, since a node without its network or owner could not be reached.
 fn report(review: &Review, console: &dyn Console) {
     review.findings.iter().for_each(|it| console.line(&format!("seed: {}", printable(&it.to_string()))));
 }

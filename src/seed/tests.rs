@@ -14,7 +14,6 @@ use orama_actors::shared::seed::Ownership;
 use orama_config::Config;
 use orama_config::network::{Mode, UplinkConfig};
 use orama_protocol::claim::{CLAIM_PATH, Claim, parse_code};
-use orama_slots::Slot;
 use orama_slots::disk::BootDisk;
 use orama_slots::kept;
 use orama_testing::releases::SINCE_0_3;

@@ -48,7 +48,7 @@ pub(super) struct PeerDismissals(pub Vec<Dismissal>);
 #[rtype(result = "Result<(), PeersProblem>")]
 pub(super) struct PeerMembers(pub Vec<Peer>, pub Informant);
 
-/// A member or a dismissed machine. The latter is marked as leaving, so that earlier releases skip it.
+/// A member or a dismissed machine. The latter is marked as leaving.
 #[derive(PartialEq, Serialize, Deserialize)]
 struct Entry {
     #[serde(flatten)]
@@ -174,7 +174,6 @@ pub(super) fn keep(volume_root: &Path, door: &Door, offered: &PeerList, merged: 
         let admission = offered.peers.iter().find_map(of).filter(is_better).or(known)?;
         Some(Entry { peer: Peer { admission: Some(admission), ..peer }, dismissal: None })
     });
-    // Members come last, because earlier releases use the last entry for each key.
     let entries: Vec<Entry> = dismissals.chain(members).collect();
     let write =
         || write_atomically(&file(volume_root), &serde_json::to_vec(&entries).unwrap_or_default(), 0o600);

@@ -17,7 +17,7 @@ use super::{EnrollActor, EnrollMode};
 #[derive(Message)]
 #[rtype(result = "Result<String, PushRefused>")]
 pub struct SealedPush {
-    /// Older gateways also send the code in a header. It is empty for current ones.
+    /// Upstream's older gateways also send the code in a header. It is empty otherwise.
     pub code: String,
     pub body: String,
 }

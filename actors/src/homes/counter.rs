@@ -77,8 +77,7 @@ async fn round(
         witnesses(&inputs.node, &inputs.placement)
     };
     let asked = witnesses.iter().map(|node| peers::request(*node, STAMP).send_json::<Reply>(&request));
-    // A node of an earlier release has no such route, and so has nothing to tell.
-    let replies = Vec::from_iter(join_all(asked).await.into_iter().flatten().map(Option::unwrap_or_default));
+    let replies = Vec::from_iter(join_all(asked).await.into_iter().flatten().flatten());
 
     let stamps = Vec::from_iter(replies.iter().filter_map(|reply| reply.stamp.as_ref()));
     // The services must stay down even if the finding cannot be stored. The witnesses then repeat it at the next boot.

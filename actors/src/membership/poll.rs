@@ -20,9 +20,9 @@ pub(super) struct Report {
     /// The replica started with fewer committed entries than a peer had seen it save.
     #[serde(default)]
     pub rewound: bool,
-    /// Whether the replica has no leader because its committed entries conflict with a peer's. Release 0.4
-    /// does not report this field.
-    pub forked: Option<bool>,
+    /// Whether the replica has no leader because its committed entries conflict with a peer's.
+    #[serde(default)]
+    pub forked: bool,
     #[serde(flatten)]
     pub state: ReplicaState,
 }
@@ -37,7 +37,7 @@ impl Report {
     }
 
     pub fn is_forked(&self) -> bool {
-        self.forked == Some(true)
+        self.forked
     }
 }
 
@@ -85,7 +85,6 @@ impl Poll {
                 continue;
             };
             fork.replicas.extend(report.is_forked().then(|| (node_id.clone(), state.clone())));
-            fork.unaware.extend(report.forked.is_none().then(|| node_id.clone()));
         }
         (!fork.replicas.is_empty()).then_some(fork)
     }

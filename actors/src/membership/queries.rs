@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use orama_protocol::peers::LEAVE_SERVICES_LIMIT;
-use orama_protocol::replicas::{ReplicaSurvey, Survey};
+use orama_protocol::replicas::ReplicaSurvey;
 
 use super::client::{GroupClient, unix_seconds};
 use super::machine::Duty;
@@ -33,11 +33,6 @@ impl CommonServices {
         survey.node_id = self.inputs.node.variables().map(|variables| variables.node_id).unwrap_or_default();
         survey.now = unix_seconds();
         survey
-    }
-
-    /// Returns [`Self::replicas`] in the form of release 0.4.
-    pub async fn survey(&self) -> Survey {
-        self.replicas().await.into()
     }
 
     /// Starts a comparison in every group that has a leader.

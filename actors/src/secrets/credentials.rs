@@ -70,7 +70,7 @@ async fn seal_for(inputs: &Inputs, request: &GrantRequest) -> Result<String, Box
     Ok(seal_in_parts(&worker.key, &text)?)
 }
 
-/// A text that needs only one part is sealed as release 0.5 expects it.
+/// Seals a text of any length. The parts are separated by spaces.
 fn seal_in_parts(key: &PublicKey, text: &[u8]) -> Result<String, SealError> {
     let parts =
         text.chunks(PLAINTEXT_LIMIT_BYTES).map(|part| Ok(sealed_to_text(&orama_wallet::seal(key, part)?)));
@@ -139,7 +139,7 @@ async fn fetch(
 ) -> Result<BTreeMap<String, Values>, Box<dyn Error>> {
     let request = ask(&inputs.secrets, Apply(key_of(&inputs.membership, &holder.node_id)?)).await?;
     let sealed: Option<String> = peers::request(holder.wg_ip, CREDENTIALS).send_json(&request).await?;
-    let sealed = sealed.ok_or("it runs an older release")?;
+    let sealed = sealed.ok_or("it has sent no credentials")?;
     let volume_root = inputs.secrets.state(PUBLISHER).volume_root.get().ok_or(SecretsError::Locked)?.clone();
     let key = orama_runtime::blocking(move || store::node_key(&volume_root)).await??;
     let (settings, values): (String, _) =
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_largest_credentials_fit_the_reply_and_small_ones_keep_their_released_form() {
+    fn the_largest_credentials_fit_the_reply_and_small_ones_take_one_part() {
         let key = SecretKey::from_bytes(&[7; 32]).unwrap();
         let largest = vec![b'"'; 2 * orama_protocol::statement::SECRET_LIMIT_BYTES];
         let sealed = seal_in_parts(&key.public_key(), &largest).unwrap();

@@ -61,8 +61,7 @@ fn path(service: &str, volume_root: &Path) -> PathBuf {
 }
 
 /// Returns whether a replica on this node has forked. A trial must not fail then: the service is unready
-/// through no fault of the release, and the previous release might let the leader overwrite this side of the
-/// fork.
+/// through no fault of the release.
 pub fn has_fork(facts: &Facts) -> bool {
     has_fork_alarm(&facts.alarms)
 }
@@ -109,24 +108,14 @@ impl Record {
         Ok(Self { service: policy.name.clone(), epoch: recovery, rebuilt, ..Self::default() })
     }
 
-    /// Returns a reason if the node must not be rolled back. A release without epochs would use the former
-    /// Raft certificate: the removed voters could overwrite its log, and no rolling update could upgrade such
-    /// a cluster again. A release without fork detection would let the leader overwrite this node's side.
+    /// Returns a reason if the node must not be rolled back: the owner first chooses a side of a fork.
     pub fn bars_rollback(volume_root: &Path) -> Option<String> {
-        let knows_epochs = crate::shared::finalize::knows_epochs(volume_root);
         std::fs::read_dir(volume_root.join(AGENT_DIRECTORY)).ok()?.find_map(|entry| {
             let name = entry.ok()?.file_name();
             let service = name.to_str()?.strip_prefix("replica-")?.strip_suffix(".json")?;
-            let record = Self::load(service, volume_root).ok()?;
-            if record.forked {
-                return Some(format!(
-                    "{service} has forked, and the previous release may discard this node's copy (see docs/runbooks/restored-disk.md)"
-                ));
-            }
-            record.epoch.filter(|_| !knows_epochs).map(|_| {
-                format!(
-                    "{service} was recovered from quorum loss, and the previous release could not rejoin it"
-                )
+            let is_forked = Self::load(service, volume_root).ok()?.forked;
+            is_forked.then(|| {
+                format!("{service} has forked; choose a side first (see docs/runbooks/restored-disk.md)")
             })
         })
     }
@@ -208,23 +197,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fork_bars_a_rollback_and_so_does_a_recovery_until_a_release_is_finalized() {
+    fn a_fork_bars_a_rollback_but_a_rebuild_or_a_recovery_does_not() {
         let volume = tempfile::tempdir().unwrap();
         let root = volume.path();
         std::fs::create_dir(root.join(AGENT_DIRECTORY)).unwrap();
         Record { rebuilt: 1, ..Record::load("rqlite", root).unwrap() }.store(root).unwrap();
-        assert_eq!(Record::bars_rollback(root), None, "a rebuild keeps the certificate");
+        assert_eq!(Record::bars_rollback(root), None);
 
         let source = "node-10.0.0.1".to_owned();
         let epoch = Epoch { number: 1, voters: [source.clone()].into(), source, replicas: [].into() };
         Record::entering("registry", epoch, false).store(root).unwrap();
-        assert!(Record::bars_rollback(root).unwrap().starts_with("registry was recovered"));
-
-        for progress in [r#"{"version":"3","finalized":"2"}"#, r#"{"version":"3","began_with_record":true}"#]
-        {
-            std::fs::write(root.join(AGENT_DIRECTORY).join("finalize.json"), progress).unwrap();
-            assert_eq!(Record::bars_rollback(root), None);
-        }
+        assert_eq!(Record::bars_rollback(root), None);
 
         Record { forked: true, ..Record::load("rqlite", root).unwrap() }.store(root).unwrap();
         assert!(Record::bars_rollback(root).unwrap().starts_with("rqlite has forked"));

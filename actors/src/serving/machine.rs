@@ -4,8 +4,8 @@
 //! 2. This node has a choice: it stays, even if its node is gone. For a service without data, the node must have seen
 //!    all settings since.
 //! 3. The control plane has a choice: that one.
-//! 4. Nobody has one: the node of the data that the service uses, or else the first, which is the one that
-//!    releases before 0.6 preferred. For a service with data, no other node may know or propose another.
+//! 4. Nobody has one: the node of the data that the service uses, or else the first. For a service with data,
+//!    no other node may know or propose another.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,6 @@ use crate::shared::facts::placement::{Holder, ServingNodes};
 pub(super) struct Replies {
     pub witnesses: Vec<ServingNodes>,
     pub others: Vec<ServingNodes>,
-    /// Whether one of them runs a release before 0.6, and so sends connections to the first node.
-    pub has_older_node: bool,
 }
 
 pub(super) struct Decision {
@@ -43,7 +41,7 @@ fn is_unopposed(service: &str, home: &Holder, view: &View, replies: &Replies) ->
         let mut named = [&reply.services, &reply.proposed].into_iter().filter_map(|it| it.get(service));
         reply.revision <= view.revision && named.all(|it| it == home)
     };
-    let is_in_use = replies.has_older_node || all().any(|reply| reply.services.contains_key(service));
+    let is_in_use = all().any(|reply| reply.services.contains_key(service));
     all().all(agrees) && (is_in_use || all().count() == view.witnesses.len() + view.others.len())
 }
 

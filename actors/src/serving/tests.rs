@@ -54,8 +54,6 @@ struct Node {
     record: ServingNodes,
     is_off: bool,
     is_leaving: bool,
-    /// Whether it runs release 0.5, which keeps no record.
-    is_older: bool,
 }
 
 #[derive(Default)]
@@ -108,7 +106,6 @@ impl Cluster {
                 record: ServingNodes::default(),
                 is_off: false,
                 is_leaving: false,
-                is_older: false,
             },
         );
     }
@@ -206,7 +203,7 @@ impl Cluster {
 
     /// Gives each running node two turns, so that the order of the nodes does not matter.
     fn decide(&mut self) {
-        let running = self.nodes.iter().filter(|(_, node)| !node.is_off && !node.is_older);
+        let running = self.nodes.iter().filter(|(_, node)| !node.is_off);
         let running = Vec::from_iter(running.map(|(last, _)| *last));
         for last in running.iter().chain(&running) {
             let view = self.view(*last);
@@ -218,7 +215,7 @@ impl Cluster {
         let record_of = async |node: Ipv4Addr| {
             let node = Some(&self.nodes[&node.octets()[3]]).filter(|node| !node.is_off)?;
             let proposed = node.facts.placement.serving_record().unwrap_or_default().proposed;
-            Some((ServingNodes { proposed, ..node.record.clone() }, node.is_older))
+            Some(ServingNodes { proposed, ..node.record.clone() })
         };
         let Node { facts, record, .. } = &self.nodes[&last];
         let decision = decide(&facts.placement, record, view, record_of).now_or_never().unwrap();
@@ -268,37 +265,18 @@ async fn only_unshared_data_and_what_comes_after_it_stay_on_one_node() {
 }
 
 #[actix::test]
-async fn an_updated_cluster_keeps_its_first_node_and_is_told_of_its_copies() {
+async fn a_cluster_without_records_chooses_its_first_node_and_is_told_of_its_copies() {
     let mut cluster = Cluster::default();
     [2, 3, 4].into_iter().for_each(|last| cluster.add(last));
-    cluster.node(4).is_off = true;
-    cluster.node(2).is_older = true;
     cluster.decide();
     assert_eq!(cluster.reached_from(3, "web"), [2]);
-    cluster.node(2).is_older = false;
+    cluster.node(4).is_off = true;
     cluster.decide();
     assert_eq!(cluster.reached("web"), [2]);
     let told = format!("on {}, {}, {}; connections go only to {};", id(2), id(3), id(4), id(2));
     assert!(cluster.alarms()[0].contains(&told), "{:?}", cluster.alarms());
     cluster.follow_alarm().await;
     assert_eq!((cluster.reached("db"), cluster.reached("web"), cluster.alarms()), (vec![2], vec![2], vec![]));
-}
-
-#[actix::test]
-async fn a_new_node_among_older_ones_leaves_the_home_where_the_data_is() {
-    let mut cluster = Cluster::default();
-    (1..=3).for_each(|last| cluster.add(last));
-    cluster.node(1).facts.node.publish_enrolled_now(Publisher::for_test());
-    (cluster.node(2).is_older, cluster.node(3).is_older) = (true, true);
-    cluster.decide();
-    assert!(!cluster.node(1).facts.placement.runs_here("declared"));
-    for updated in [3, 2] {
-        cluster.node(updated).is_older = false;
-        cluster.decide();
-        assert_eq!(cluster.reached_from(updated, "declared"), [2]);
-    }
-    // Every node runs `db`, so the older ones have sent their writes to the new node since it joined.
-    assert_eq!(cluster.reached("db"), [1]);
 }
 
 #[actix::test]
@@ -405,20 +383,20 @@ async fn a_declared_or_recorded_home_is_the_only_node_that_runs_its_service() {
 }
 
 #[actix::test]
-async fn a_home_whose_data_is_old_is_not_rolled_back() {
+async fn a_home_whose_data_is_old_waits_for_the_owner() {
     use crate::shared::facts::copies::{Copies, DiskCheck, Folder};
 
     let mut cluster = Cluster::of(&[1, 2]).await;
     cluster.accept("declared", 2).await;
     let facts = &cluster.node(2).facts;
-    for (generation, rewound_from, is_missing, is_refused) in
+    for (generation, rewound_from, is_missing, waits) in
         [(1, None, false, false), (0, None, false, true), (1, Some(1), false, true), (1, None, true, false)]
     {
         let mut copies = Copies { check: DiskCheck::Answered, ..Copies::default() };
         copies.stored.services.insert("declared".into(), Folder { generation, rewound_from, missing: None });
         copies.missing.extend(is_missing.then(|| "declared".into()));
         facts.copies.publish(Publisher::for_test(), copies.clone());
-        assert_eq!(facts.copies.hold_against_rollback().is_some(), is_refused, "{copies:?}");
+        assert_eq!(facts.copies.hold_for_owner().is_some(), waits, "{copies:?}");
     }
 }
 
@@ -522,15 +500,6 @@ async fn a_home_outlasts_a_rollback_that_takes_its_service_away() {
     }
     cluster.join(1).await;
     assert_eq!(cluster.reached("declared"), [2]);
-}
-
-#[actix::test]
-async fn the_only_control_plane_node_of_an_updated_cluster_does_not_wait_for_a_dead_worker() {
-    let mut cluster = Cluster { workers: [id(2), id(3)].into(), ..Cluster::default() };
-    (1..=3).for_each(|last| cluster.add(last));
-    (cluster.node(2).is_older, cluster.node(3).is_off) = (true, true);
-    cluster.decide();
-    assert_eq!(cluster.reached_from(1, "db"), [1]);
 }
 
 #[actix::test]

@@ -17,8 +17,6 @@ const WITNESSES: usize = orama_protocol::peers::VOTERS;
 #[derive(Clone)]
 pub(super) struct View {
     pub own_id: String,
-    /// Whether this node was enrolled in this boot.
-    pub is_new: bool,
     /// The sequence number of the settings.
     pub revision: u64,
     /// All nodes, in the order of [`ServicePlacement::nodes_in_order`].
@@ -36,7 +34,6 @@ pub(super) struct View {
 #[derive(Clone)]
 pub(super) struct Spread {
     pub has_own_data: bool,
-    pub runs_only_at_home: bool,
     /// Whether each node's data is meant to be separate, so that a client must name the node.
     pub is_per_node: bool,
     /// The services with one copy of their data that it comes after.
@@ -91,7 +88,6 @@ impl View {
         let others = peers().map(|(_, address)| *address).filter(|it| !witnesses.contains(it)).collect();
         Some(Self {
             own_id,
-            is_new: inputs.node.enrolled_now(),
             revision: inputs.placement.revision(),
             nodes: holders,
             leaving,
@@ -99,16 +95,6 @@ impl View {
             witnesses,
             others,
         })
-    }
-
-    /// Returns the view in which this node is the last choice for a home. A new node takes it among nodes of release
-    /// 0.5, which may have the data but keep no record. They pass over a node on which the service does not run.
-    pub fn with_own_node_last(&self) -> Self {
-        let mut view = Self { is_new: false, ..self.clone() };
-        for spread in view.services.values_mut().filter(|spread| spread.runs_only_at_home) {
-            spread.candidates.sort_by_key(|node| node.node_id == self.own_id);
-        }
-        view
     }
 }
 
@@ -149,7 +135,6 @@ impl Spread {
         Self {
             former_copy,
             has_own_data,
-            runs_only_at_home: inputs.placement.runs_only_at_home(service),
             is_per_node,
             follows,
             is_interchangeable,

@@ -28,18 +28,6 @@ const FILE: StateFile<Progress> =
 /// How often the soak time is stored: a reboot loses at most this much of it.
 const COUNT_EVERY: Duration = Duration::from_secs(600);
 
-/// Returns whether every release that this node can roll back to supports the epochs of a Raft recovery. They
-/// were introduced in the same release as finalizing.
-pub(crate) fn knows_epochs(volume_root: &Path) -> bool {
-    matches!(FILE.read(volume_root), Ok(Some(it)) if it.began_with_record || it.finalized.is_some())
-}
-
-/// Returns whether every release that this node can roll back to preserves rotated secrets. They were
-/// introduced in the same release as finalizing.
-pub(crate) fn keeps_secrets(volume_root: &Path) -> bool {
-    matches!(FILE.read(volume_root), Ok(Some(it)) if it.is_first || it.finalized.is_some())
-}
-
 /// The subjects that the statements actor uses to finalize. It publishes that the release is finalized, and raises
 /// an alarm.
 #[derive(Clone)]

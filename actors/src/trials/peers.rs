@@ -20,7 +20,7 @@ const POLL_LIMIT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub enum Answer<T = PeerState> {
     Silent,
-    /// The peer's release lacks the service or the route.
+    /// The peer does not have the service.
     Absent,
     At(T),
 }

@@ -82,7 +82,7 @@ impl ReleaseTrial {
                     (Health::WaitsForOwner, "all services are stopped".into())
                 } else if has_fork_alarm(&inputs.alarms) {
                     (Health::WaitsForOwner, "a replica has forked".into())
-                } else if let Some(why) = inputs.copies.hold_against_rollback() {
+                } else if let Some(why) = inputs.copies.hold_for_owner() {
                     (Health::WaitsForOwner, why)
                 } else {
                     self.gather(inputs).await.judge()

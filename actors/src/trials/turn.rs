@@ -193,8 +193,7 @@ impl TurnMachine {
                 self.trying.extend(is_trying.then_some(node));
                 let is_past =
                     matches!(self.progress(peer), Some(ProfileChange::Done | ProfileChange::Refused));
-                // Older releases do not report when a network is on trial, so a profile waits for any pending
-                // network.
+                // A pending network goes first, since its trial disrupts every service of that node.
                 let changes_network =
                     peer.network.flatten().is_some_and(|at| at.network == NetworkChange::Pending);
                 node < own && !is_past || changes_network && self.trial != Trial::Network

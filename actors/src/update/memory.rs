@@ -49,7 +49,7 @@ pub struct Installed {
     pub root_hash: String,
     /// The kernel's ID of the boot in which the release was installed.
     pub boot_id: String,
-    /// The services that were unhealthy at that time. Empty if an older agent installed the release.
+    /// The services that were unhealthy at that time.
     #[serde(default)]
     pub sick: Vec<String>,
     /// The services in `sick` that were not ready but were not crashing. They must still run in the new

@@ -8,7 +8,7 @@ use orama_protocol::routes::READINESS;
 use orama_protocol::update::Serving;
 
 use crate::shared::facts::{Facts, LocalNode};
-use crate::shared::peers::{self, PeerError};
+use crate::shared::peers;
 
 pub const PATH: &str = READINESS.path;
 /// The most peers that are asked. This is enough to find one on which a service is ready.
@@ -43,9 +43,7 @@ pub(crate) async fn ask_peers(node: &LocalNode, services: &[String]) -> BTreeMap
         let states = answers.iter().filter_map(|answer| match answer {
             // A node that does not have the service is left out of the list.
             Ok(Some(services)) => services.get(service).copied(),
-            // An older agent does not report readiness. Its reply shows only that the node is unlocked.
-            Ok(None) | Err(PeerError::Malformed) => Some(Serving::Unready),
-            Err(PeerError::Unreachable(_) | PeerError::Refused(..)) => Some(Serving::Down),
+            Ok(None) | Err(_) => Some(Serving::Down),
         });
         (service.clone(), states.collect())
     };

@@ -55,9 +55,6 @@ impl UpdateActor {
         if let Some(why) = Record::bars_rollback(&settings.volume_root) {
             return Err(RollbackRefused::NoTarget(why));
         }
-        if let Some(why) = inputs.copies.hold_against_rollback() {
-            return Err(RollbackRefused::Write(why));
-        }
         if is_resharing(&inputs.keys) {
             return Err(RollbackRefused::Resharing);
         }

@@ -171,9 +171,6 @@ async fn a_second_node_prepares_and_switches_by_itself() {
     let refusal = async || secrets::accept(&first.facts, granted.clone()).await.unwrap_err().status();
     assert_eq!(refusal().await, 403, "without the owner's statement");
     first.hears(&rotation).await;
-    first.facts.set_finalized(false);
-    assert_eq!(refusal().await, 409, "the previous release could not read the result");
-    first.facts.set_finalized(true);
     assert!(matches!(secrets::commit(&first.facts, 1).await, Err(SecretsError::NotPrepared(1))));
     secrets::accept(&first.facts, granted.clone()).await.unwrap();
 
@@ -246,16 +243,13 @@ async fn a_node_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_ne
 }
 
 #[actix::test]
-async fn a_node_rotates_during_a_soak_period_if_its_older_release_keeps_the_secrets() {
+async fn a_node_rotates_during_a_soak_period() {
     let machine = Machine::enrolled(69, 70).await;
     let running = machine.boot().await;
     let (_, rotation, granted) = machine.rotation(&running, 1).await;
     running.hears(&rotation).await;
     running.facts.set_finalized(false);
-    let request = secrets::request(&running.facts, key(1).public()).await;
-    assert!(matches!(request, Err(SecretsError::NotFinalized)), "before a rotation can begin");
-    let progress = r#"{"version":"2","finalized":"1"}"#;
-    std::fs::write(running.volume.root().join("agent/finalize.json"), progress).unwrap();
+    secrets::request(&running.facts, key(1).public()).await.unwrap();
     secrets::accept(&running.facts, granted).await.unwrap();
 }
 

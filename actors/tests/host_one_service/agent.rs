@@ -80,7 +80,7 @@ impl Agent {
     }
 
     pub async fn group(&self) -> Group {
-        self.common.survey().await.groups.remove(0)
+        self.common.replicas().await.groups.remove(0)
     }
 
     pub async fn accept<B: Body>(&self, sequence: u64, body: &B) {

@@ -5,7 +5,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use orama_actors::service::replicas::Record;
 use orama_protocol::replicas::{Epoch, NoRecovery, Recovery};
 use orama_volume::vault::AGENT_DIRECTORY;
 use serde_json::{Value, json};
@@ -128,7 +127,7 @@ async fn a_refused_recovery_is_not_revived_and_a_new_node_follows_no_single_repo
     started(&cluster, 2).await;
     let liar = Liar::at(&cluster, 3, report(None, None, &[])).await;
     let one = Agent::start(&cluster, 1, 3);
-    let refused = epoch(&cluster, one.common.survey().await.now, 3, &[1, 3]);
+    let refused = epoch(&cluster, one.common.replicas().await.now, 3, &[1, 3]);
     one.accept(1, &statement(&cluster, &[2], refused.clone())).await;
     one.is_done_with::<Recovery>().await;
     liar.report.replace(report(Some(&refused), None, &[cluster.id(3)]));
@@ -171,7 +170,6 @@ async fn a_removal_that_the_owner_did_not_sign_is_undone() {
             .wait("a replica that runs", async || agent.group().await.state(&cluster.id(node)).map(drop))
             .await;
         assert_eq!(agent.group().await.epoch, former);
-        assert_eq!(Record::bars_rollback(&cluster.volume(node)).is_some(), former.is_some());
         let voters = agent.group().await.state(&cluster.id(node)).unwrap().voters.len();
         assert_eq!(voters, usize::from(node), "its log is the one that it had");
     }

@@ -43,7 +43,7 @@ pub fn statement(cluster: &Cluster, lost: &[u8], epoch: Epoch) -> Recovery {
 pub async fn plan(cluster: &Cluster, agent: &Agent, lost: &[u8], running: usize) -> Epoch {
     let lost: BTreeSet<String> = lost.iter().map(|node| cluster.id(*node)).collect();
     let planned = async || {
-        let survey = agent.common.survey().await;
+        let survey = agent.common.replicas().await;
         survey.groups[0].recovery(&lost, survey.now).ok().filter(|epoch| epoch.voters.len() == running)
     };
     cluster.wait("a plan", planned).await
@@ -132,7 +132,7 @@ async fn nothing_is_recovered_while_quorum_exists_or_can_return() {
     let cluster = Rc::new(rqlite::cluster(51));
     started(&cluster, 3).await;
     let one = Agent::start(&cluster, 1, 3);
-    let number = one.common.survey().await.now;
+    let number = one.common.replicas().await.now;
     let alone = Epoch { number, source: cluster.id(1), voters: [cluster.id(1)].into(), replicas: [].into() };
     one.accept(1, &statement(&cluster, &[2, 3], alone)).await;
     one.is_done_with::<Recovery>().await;

@@ -142,7 +142,8 @@ async fn an_intact_node_that_returns_last_keeps_its_rows_and_the_owner_recovers_
     launch(cluster, INTACT);
     rows(cluster, INTACT, 20).await;
 
-    let (number, voters) = (agents[0].common.survey().await.now, (1..=3).map(|it| cluster.id(it)).collect());
+    let (number, voters) =
+        (agents[0].common.replicas().await.now, (1..=3).map(|it| cluster.id(it)).collect());
     let epoch = Epoch { number, source: cluster.id(INTACT), voters, replicas: [].into() };
     for agent in agents.iter().rev() {
         agent.accept(1, &statement(cluster, &[], epoch.clone())).await;

@@ -85,23 +85,16 @@ impl LocalCopies {
             .or_else(|| is_other().then_some(Hold::NoData))
     }
 
-    /// Returns why the node must not be rolled back. Releases before 0.6 ignore a [`Hold`], and would start a service
-    /// on old or incomplete data. A missing data folder does not block a rollback, since the running release may have
-    /// changed the folder's path by mistake.
-    pub(crate) fn hold_against_rollback(&self) -> Option<String> {
-        let (node_id, copies) = (self.0.node.variables()?.node_id, self.get());
+    /// Returns why a service is held on old or foreign data, which only the owner can resolve. A missing data folder does
+    /// not count, since the running release may have changed the folder's path by mistake.
+    pub(crate) fn hold_for_owner(&self) -> Option<String> {
+        let copies = self.get();
         let homes = self.0.profiles.channel().borrow().placement.homes.clone();
-        let hold = homes.keys().chain(copies.stored.services.keys()).find_map(|service| {
-            if let Some(home) = homes.get(service).filter(|home| home.moving_to.as_ref() == Some(&node_id)) {
-                return Some(Hold::MovingTo(node_id.clone()).text(service, &home.node));
-            }
-            match self.held_by(service)? {
-                Hold::NoData if copies.missing.contains(service) => None,
-                Hold::NoData | Hold::Rewound => self.hold(service),
-                Hold::Checking | Hold::Unanswered | Hold::UnknownHome | Hold::MovingTo(_) => None,
-            }
-        })?;
-        Some(format!("the previous release may start a service on old or empty data: {hold}"))
+        homes.keys().chain(copies.stored.services.keys()).find_map(|service| match self.held_by(service)? {
+            Hold::NoData if copies.missing.contains(service) => None,
+            Hold::NoData | Hold::Rewound => self.hold(service),
+            Hold::Checking | Hold::Unanswered | Hold::UnknownHome | Hold::MovingTo(_) => None,
+        })
     }
 
     /// Returns the owner's record of the service's home if it names this machine.

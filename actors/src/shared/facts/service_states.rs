@@ -120,7 +120,7 @@ impl ServiceStates {
     }
 
     /// Returns the state of a service as peers see it. A network trial shows as a trial of every service, so
-    /// that older releases also wait for it.
+    /// that peers wait for it.
     pub(crate) fn profile_for_peers(&self, service: &str) -> Option<PeerState> {
         // Omit the detail: any peer in the mesh may ask, and the detail can quote the service's log.
         let mut profile = ProfileInUse { detail: None, ..self.0.profiles.in_use().remove(service)? };

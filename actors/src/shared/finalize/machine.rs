@@ -16,8 +16,8 @@ pub(super) struct Progress {
     pub version: String,
     /// Whether the node was enrolled with this release, so that no older release has seen its data.
     pub is_first: bool,
-    /// Whether the node was enrolled on release 0.3 or later and has been updated since, so that neither slot
-    /// holds release 0.2.
+    /// Whether the node has had this record since its enrollment, and has been updated since. Only the previous
+    /// release reads it.
     pub began_with_record: bool,
     pub soaked_seconds: u64,
     /// The latest release that was finalized here.

@@ -2,7 +2,7 @@
 //!
 //! A node has a plain identity, and a signed one for each guardian. Our guardian only sees the plain one, and
 //! upstream's current guardian only accepts the signed one. Upstream's older guardian gets each share under
-//! both: release 0.4 looks for the plain copy, and only the signed copy survives the guardian's upgrade.
+//! both, since only the signed copy survives the guardian's upgrade.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

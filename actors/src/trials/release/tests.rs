@@ -209,24 +209,6 @@ fn a_trial_waits_while_all_services_of_a_running_node_are_stopped() {
 async fn a_node_with_a_forked_replica_is_not_rolled_back() {
     let facts = Facts::default();
     facts.set_alarm("fork-rqlite", "it has forked");
-    assert_the_trial_waits(facts).await;
-}
-
-#[actix::test]
-async fn the_target_of_an_unfinished_move_is_not_rolled_back() {
-    use crate::shared::facts::placement::Placement;
-    use crate::shared::facts::publisher::Publisher;
-
-    let (facts, wg_ip) = (Facts::default(), std::net::Ipv4Addr::new(10, 0, 0, 2));
-    facts.set_identity(crate::shared::facts::Identity { node_id: "target".into(), wg_ip, first: None });
-    let mut home = orama_config::settings::homes::Home::new("source".into(), "key".into(), 0);
-    home.moving_to = Some("target".into());
-    let placement = Placement { homes: [("db".into(), home)].into(), ..Placement::default() };
-    facts.placement.publish(Publisher::for_test(), placement);
-    assert_the_trial_waits(facts).await;
-}
-
-async fn assert_the_trial_waits(facts: Facts) {
     let entry = Arc::new(Entry::default());
     let trial = ReleaseTrial::new(entry.clone(), Link::default(), Link::default(), LIMIT, Duration::ZERO);
     let settings = Running::attach(&facts, &Link::default(), None, &[], "/nonexistent".as_ref());

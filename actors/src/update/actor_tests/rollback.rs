@@ -1,12 +1,9 @@
 //! The rollback command: what authorizes it, and what a refusal leaves behind.
 
-use orama_config::settings::homes::Home;
 use orama_config::statement::{Authority, draft};
 use orama_protocol::update::Rollback;
 
 use super::*;
-use crate::shared::facts::placement::Placement;
-use crate::shared::facts::publisher::Publisher;
 
 /// A node that runs 1.0.0, which its update server offers, with 0.9.0 in its other slot.
 async fn node(address: Ipv4Addr, folder: &Path) -> Node {
@@ -58,22 +55,11 @@ async fn a_refused_rollback_changes_nothing() {
     let (folder, own) = (tempfile::tempdir().unwrap(), addresses(1)[0]);
     let node = node(own, folder.path()).await;
     authorize(&node, 1, "1.0.0", own, "boot").await;
-    let recovered = node.volume.path().join("agent/replica-rqlite.json");
-    std::fs::write(&recovered, r#"{"epoch":{"number":1,"source":"a","voters":[],"replicas":[]}}"#).unwrap();
+    let forked = node.volume.path().join("agent/replica-rqlite.json");
+    std::fs::write(&forked, r#"{"forked":true}"#).unwrap();
     let refused = node.link.ask(RollBack).await.unwrap().unwrap_err();
-    assert!(refused.to_string().contains("recovered from quorum loss"), "{refused}");
-    std::fs::remove_file(recovered).unwrap();
-
-    let place = |moving_to| {
-        let mut home = Home::new("source".into(), "key".into(), 0);
-        home.moving_to = moving_to;
-        let placement = Placement { homes: [("db".into(), home)].into(), ..Placement::default() };
-        node.facts.placement.publish(Publisher::for_test(), placement);
-    };
-    place(Some(node_id(own)));
-    let refused = node.link.ask(RollBack).await.unwrap().unwrap_err();
-    assert!(refused.to_string().contains("cancel it with `orama service move db --to source`"), "{refused}");
-    place(None);
+    assert!(refused.to_string().contains("rqlite has forked"), "{refused}");
+    std::fs::remove_file(forked).unwrap();
 
     let previous = node.disk.previous.lock().unwrap().take();
     assert!(matches!(node.link.ask(RollBack).await.unwrap(), Err(RollbackRefused::NoTarget(_))));

@@ -121,16 +121,15 @@ async fn a_peer_serves_a_node_that_needs_another_delta() {
 #[actix::test]
 async fn a_node_on_trial_learns_how_a_service_does_on_its_peers() {
     use orama_protocol::update::Serving;
-    let all = addresses(5);
+    let all = addresses(4);
     let nodes = [("running", true), ("running", false), ("backoff", false)].into_iter().zip(&all).map(|((state, healthy), own)| {
         let node = Node::start(*own, vec![], &[0; 8192], None);
         let status = serde_json::json!({ "state": state, "healthy": healthy, "restarts": 0, "reason": "", "seccomp": "enforce" });
         node.facts.set_service("rqlite", serde_json::from_value(status).unwrap());
         node
     });
-    let nodes: Vec<Node> = nodes.collect();
-    // The fourth member acts as an older agent without the readiness route, and the fifth is off.
-    actix_rt::spawn(serve(nodes[0].volume.path(), all[3]).unwrap());
+    // The fourth member is off.
+    let _running: Vec<Node> = nodes.collect();
     let facts = Facts::default();
     let member = |wg_ip: &Ipv4Addr| crate::shared::facts::Member {
         wg_ip: *wg_ip,
@@ -139,10 +138,7 @@ async fn a_node_on_trial_learns_how_a_service_does_on_its_peers() {
     };
     facts.set_members(all.iter().map(member).collect(), Default::default());
     let found = readiness::of_peers(&facts, &["rqlite".into()]).await;
-    assert_eq!(
-        found["rqlite"],
-        [Serving::Ready, Serving::Unready, Serving::Down, Serving::Unready, Serving::Down]
-    );
+    assert_eq!(found["rqlite"], [Serving::Ready, Serving::Unready, Serving::Down, Serving::Down]);
 }
 
 #[actix::test]

@@ -1,5 +1,5 @@
 //! The state machine's part of a rollback. Before the boot entries change, the release is recorded in
-//! `UpdateRecord::given_up`, which older agents read too. After a power cut the record can therefore name a
+//! `UpdateRecord::given_up`. After a power cut the record can therefore name a
 //! rollback that did not happen, and the next boot corrects it.
 
 use orama_protocol::update::{Release, RolledBack};
@@ -34,16 +34,13 @@ impl Machine {
     /// Records that release `from` must not be installed again. The caller has verified the other slot.
     pub fn leave(&mut self, from: &str, to: &str) -> Vec<Action> {
         let known = self.memory.installed.iter().chain(&self.memory.confirmed).map(|known| &known.release);
-        // Record every known manifest of the version: older agents compare manifest hashes, and a renewed
-        // release has two manifests.
-        let mut releases: Vec<Release> =
-            known.chain(&self.newest).filter(|release| release.version == from).cloned().collect();
-        if releases.is_empty() {
-            releases.push(Release { version: from.into(), sequence: 0, sha256: String::new() });
-        }
-        for release in releases {
-            self.give_up(RolledBack { release, boots: vec![] });
-        }
+        let unknown = || Release { version: from.into(), sequence: 0, sha256: String::new() };
+        let release = known
+            .chain(&self.newest)
+            .find(|release| release.version == from)
+            .cloned()
+            .unwrap_or_else(unknown);
+        self.give_up(RolledBack { release, boots: vec![] });
         // With the floor reset, the next check looks up the sequence number of the release that then runs.
         self.memory.floor = 0;
         self.why = Some(format!("rolling back to {to}"));

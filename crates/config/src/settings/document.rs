@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use orama_protocol::statement::{Body, OwnerStatement};
-use orama_protocol::window::Window;
 use orama_protocol::{Redacted, hex};
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
@@ -17,7 +16,7 @@ use super::deployments::{self, Version};
 use super::extension::Parts;
 use super::homes::{self, Home};
 use super::services::Service;
-use super::{LokiLogin, Settings, backup, loki, machine};
+use super::{LokiLogin, Settings, backup, loki};
 use crate::review::Review;
 use crate::statement::{self, Authority, BodyError};
 

@@ -55,7 +55,7 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
 }
 
 /// Whether the service can open IP sockets in the node's network namespace.
-pub(super) fn uses_ip(profile: &Profile<'_>) -> bool {
+fn uses_ip(profile: &Profile<'_>) -> bool {
     // AF_INET and AF_INET6 of linux/socket.h.
     let opens = |family| allows(profile, Sysno::socket, 0, u64::from(u32::MAX), family);
     !profile.policy.namespaces.net && profile.policy.network().is_none() && [2, 10].into_iter().any(opens)
@@ -73,7 +73,7 @@ fn has_many_tables(profile: &Profile<'_>) -> bool {
 }
 
 /// With these bits of one argument, whatever the others are.
-pub(super) fn allows(profile: &Profile<'_>, call: Sysno, index: u8, mask: u64, value: u64) -> bool {
+fn allows(profile: &Profile<'_>, call: Sysno, index: u8, mask: u64, value: u64) -> bool {
     let condition = Condition { index, wide: false, comparison: Comparison::MaskedEq(mask), value };
     Space::of(&[condition]).is_none_or(|space| may(&profile.policy.seccomp, call, &space))
 }

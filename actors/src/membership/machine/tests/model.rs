@@ -254,7 +254,7 @@ impl Cluster {
             recovery,
             members,
             rewound: false,
-            forked: Some(node.is_forked),
+            forked: node.is_forked,
             state,
         })
     }

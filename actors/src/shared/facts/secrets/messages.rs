@@ -85,8 +85,6 @@ pub enum SecretsError {
     Refused(#[from] GrantError),
     #[error("cannot use the node's secrets: the volume is not open; unlock the node first")]
     Locked,
-    #[error("cannot rotate the cluster secret before the release is finalized; see `orama release finalize`")]
-    NotFinalized,
     #[error("cannot switch to secret epoch {0}: this node has no grant for it")]
     NotPrepared(u64),
     #[error("cannot issue grants until the owner's {0} statement has arrived")]
@@ -104,7 +102,7 @@ impl SecretsError {
     pub fn status(&self) -> u16 {
         match self {
             Self::Refused(GrantError::Malformed) => 400,
-            Self::Refused(GrantError::LowerEpoch { .. }) | Self::NotFinalized | Self::NotPrepared(_) => 409,
+            Self::Refused(GrantError::LowerEpoch { .. }) | Self::NotPrepared(_) => 409,
             Self::Refused(_) | Self::Stranger(_) => 403,
             Self::Locked | Self::Behind(_) => 503,
             Self::Store(_) | Self::Header(_) => 500,
