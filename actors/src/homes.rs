@@ -21,7 +21,7 @@ use orama_volume::vault::AGENT_DIRECTORY;
 pub(crate) use self::witness::routes;
 use crate::describe;
 use crate::shared::facts::copies::{Copies, DiskCheck, Folder, Hold, StoredCopies};
-use crate::shared::facts::standing::Standing;
+use crate::shared::facts::origin::Origin;
 use crate::shared::facts::{
     AlarmBook, ClusterMembership, Facts, KeyReports, LocalCopies, LocalNode, ServicePlacement,
     ServiceProfiles, ServiceStates, Statements,
@@ -310,7 +310,7 @@ async fn follow(inputs: &Inputs, volume_root: &Path) {
 /// Does what the owner's record asks of this node. Returns false while that has to wait for the service's stop.
 async fn follow_home(inputs: &Inputs, volume_root: &Path, policy: &Policy) -> Result<bool, String> {
     let (name, data, copies) = (&policy.name, folder_of(policy), inputs.copies.get());
-    let is_refused = inputs.profiles.standing(name).is_some_and(Standing::is_refused);
+    let is_refused = inputs.profiles.origin(name).is_some_and(Origin::is_refused);
     if is_refused || copies.check == DiskCheck::Pending || inputs.node.check_running().is_err() {
         return Ok(true);
     }

@@ -234,8 +234,8 @@ impl Keeper {
 
     /// Raises `image-SERVICE` if a service has no version, or one that it needs has stopped arriving.
     fn report(&self, plan: &Plan) {
-        for policy in self.inputs.profiles.policies().iter().filter(|policy| policy.is_deployed()) {
-            let name = &policy.name;
+        for listed in self.inputs.profiles.listed().iter().filter(|listed| listed.active.root.is_deployed()) {
+            let name = &listed.release.service;
             let is_stalled = |key: &&Key| {
                 key.0 == *name
                     && self

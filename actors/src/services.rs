@@ -21,7 +21,7 @@ use crate::service::{self, ServiceActor, ServiceChanged, ServicePlan};
 use crate::shared::facts::copies::Hold;
 use crate::shared::facts::placement::Placement;
 use crate::shared::facts::{
-    Facts, GATEWAY, LocalCopies, LocalImages, LocalNode, NodeIntentions, REGISTRY, ServicePlacement,
+    Active, Facts, GATEWAY, LocalCopies, LocalImages, LocalNode, NodeIntentions, REGISTRY, ServicePlacement,
     ServiceProfiles, ServiceStates, Statements,
 };
 use crate::shared::lifecycle::BootEvent;
@@ -277,11 +277,8 @@ impl ServicesActor {
         let inputs = self.inputs.clone();
         for entry in self.services.table.entries() {
             let name = &entry.plan.name;
-            if !inputs
-                .profiles
-                .policy(name)
-                .is_some_and(|policy| policy.has_unshared_data() || policy.is_deployed())
-            {
+            let can_be_held = |active: Active| active.policy.has_unshared_data() || active.root.is_deployed();
+            if !inputs.profiles.active(name).is_some_and(can_be_held) {
                 continue;
             }
             if !inputs.states.may_start(name) {

@@ -24,8 +24,8 @@ pub use self::inventory::{close_if_empty, own_data};
 use self::machine::{Decision, Replies};
 use self::view::View;
 use crate::describe;
+use crate::shared::facts::origin::Origin;
 use crate::shared::facts::placement::ServingNodes;
-use crate::shared::facts::standing::Standing;
 use crate::shared::facts::{
     AlarmBook, ClusterMembership, Facts, LocalCopies, LocalNode, ServicePlacement, ServiceProfiles,
     Statements,
@@ -109,7 +109,7 @@ async fn follow(inputs: &Inputs, volume_root: &Path) {
             let is_overdue = unknown_since.is_some_and(|it| orama_runtime::elapsed(it) > SETTINGS_LIMIT);
             for service in view.services.keys() {
                 // No placement would help a service that is refused or removed.
-                let may_run = inputs.profiles.standing(service).is_some_and(Standing::may_run);
+                let may_run = inputs.profiles.origin(service).is_some_and(Origin::may_run);
                 let text = alarms::text(service, &record, &view, is_overdue).filter(|_| may_run);
                 inputs.alarms.raise_or_clear(AlarmPrefix::COPIES.of(service), text);
             }

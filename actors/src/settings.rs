@@ -41,7 +41,7 @@ use self::profile::{Profile, ProfileReport};
 use self::store::{Files, KEPT_FILE, profile_file};
 use crate::describe;
 use crate::services::{RestartServiceBecause, ServicesActor, StartService};
-use crate::shared::facts::standing::Standing;
+use crate::shared::facts::origin::Origin;
 use crate::shared::facts::{
     AlarmBook, ClusterMembership, Facts, LocalCopies, LocalImages, LocalNode, OwnerDecisions, Secrets,
     ServicePlacement, ServiceProfiles, ServiceStates, Statements,
@@ -155,7 +155,7 @@ impl State {
                 keeper.load(self.files.load(KEPT_FILE));
                 inputs.decisions.publish_settings(PUBLISHER, keeper.resolve(&latest, &node_id));
             }
-            for profile in machine.profiles.iter_mut().filter(|it| it.standing == Standing::Shipped) {
+            for profile in machine.profiles.iter_mut().filter(|it| it.origin == Origin::Release) {
                 profile.load(self.files.load(&profile_file(profile.name())));
                 profile.take_first_credentials(&latest);
                 inputs.profiles.publish_stored_profile(PUBLISHER, profile.active.clone());
@@ -194,7 +194,7 @@ impl State {
                     machine.unlisted.get(name).map(|why| format!("{why}; run `orama service remove {name}`"));
                 inputs.alarms.raise_or_clear(AlarmPrefix::DECLARATION.of(name), text);
             }
-            let placed = machine.profiles.iter().filter(|profile| profile.standing.may_run());
+            let placed = machine.profiles.iter().filter(|profile| profile.origin.may_run());
             Placer::new(placed.map(|profile| &profile.shipped), self.files.root())
         })
     }
@@ -486,7 +486,7 @@ impl Handler<Reconcile> for SettingsActor {
             setup.publish_credentials(report);
             setup.inputs.profiles.publish_awaited_version(PUBLISHER, &report.service, report.awaited.clone());
             // A deployed service gets its first version without a trial.
-            if report.active.policy.is_deployed()
+            if report.active.root.is_deployed()
                 && setup.inputs.profiles.active(&report.service).is_some_and(|it| !it.is(&report.active))
             {
                 setup.inputs.profiles.publish_stored_profile(PUBLISHER, report.active.clone());

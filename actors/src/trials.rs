@@ -246,7 +246,7 @@ impl<P: Peers> Setup<P> {
             }
             (Kind::Profile { new, .. }, None) => {
                 let revision = new.revision.as_deref().unwrap_or("of the release");
-                let why = match new.image {
+                let why = match new.root.image() {
                     Some(image) => format!("trying image {:.12}", image.to_string()),
                     None => format!("trying profile {revision} in {} mode", new.mode()),
                 };

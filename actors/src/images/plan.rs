@@ -48,12 +48,12 @@ fn is_assigned(placement: &ServicePlacement, node_id: &str, service: &str) -> bo
 /// Returns whether a process may still use a version that is no longer the service's, or a trial may return to one.
 fn is_changing(profiles: &ServiceProfiles, states: &ServiceStates) -> bool {
     let services = states.services();
-    profiles.listed().iter().filter(|it| it.active.policy.is_deployed()).any(|listed| {
+    profiles.listed().iter().filter(|it| it.active.root.is_deployed()).any(|listed| {
         let name = &listed.release.service;
         profiles.trials().iter().any(|trial| trial.service() == Some(name))
             || services.get(name).is_some_and(|status| status.state == ServiceState::Stopping)
             || states.predecessor(name).is_some()
-            || listed.active.image.is_none() && !states.is_at_rest(name)
+            || listed.active.root.lacks_version() && !states.is_at_rest(name)
     })
 }
 
@@ -70,11 +70,9 @@ impl Plan {
             needed.extend(need.map(|need| (key, need)));
         };
         for listed in inputs.profiles.listed() {
-            listed
-                .active
-                .image
-                .into_iter()
-                .for_each(|it| add((listed.release.service.clone(), it), Some(Need::Current)));
+            if let Some(image) = listed.active.root.image() {
+                add((listed.release.service.clone(), image), Some(Need::Current));
+            }
         }
         for run in inputs.states.task_runs().borrow().running() {
             run.image.into_iter().for_each(|image| add((run.service.clone(), image), None));

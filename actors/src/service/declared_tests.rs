@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::settings::Shipped;
 use crate::shared::facts::Facts;
-use crate::shared::facts::standing::Standing;
+use crate::shared::facts::origin::{Origin, Standing};
 use crate::trials::tests::{Running, until};
 use crate::trials::{Answer, Peers};
 
@@ -310,8 +310,8 @@ async fn neither_a_panic_nor_unreadable_declarations_stop_it() {
     let unreadable = serde_json::json!({ "declaration": { "shop": { "of_a_later_release": 1 } } });
     node.hears_document(&serde_json::from_value(unreadable).unwrap()).await;
     assert_eq!(
-        (node.facts().profiles.standing("shop"), node.pid("shop").await),
-        (Some(Standing::Declared), pid)
+        (node.facts().profiles.origin("shop"), node.pid("shop").await),
+        (Some(Origin::Settings(Standing::Accepted)), pid)
     );
     node.hears("", &[], SIGNER).await;
     node.loses("shop").await;

@@ -19,6 +19,7 @@ use super::machine::{Event, Phase};
 use super::runner::{Cause, Runner};
 use super::{PUBLISHER, ServiceActor, ServiceChanged};
 use crate::describe;
+use crate::shared::facts::origin::Root;
 use crate::shared::ports::Exit;
 use crate::shared::run::Run;
 use crate::shared::state_file::StateFile;
@@ -117,7 +118,7 @@ impl ServiceActor {
         let name = &self.plan.name;
         let text = profiles.release_profile(name).map(|release| release.text.clone());
         let revision = profiles.active(name).and_then(|active| active.revision);
-        let image = profiles.active(name).and_then(|active| active.image).map(|image| image.to_string());
+        let image = profiles.root(name).and_then(Root::image).map(|image| image.to_string());
         let profile = Hash::of(serde_json::json!([text, revision, image]).to_string().as_bytes());
         Schedule::new(profile.to_string(), self.plan.job.and_then(|job| job.every))
     }

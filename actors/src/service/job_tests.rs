@@ -7,8 +7,8 @@ use orama_protocol::profiles::ReleaseProfile;
 use orama_volume::vault::AGENT_DIRECTORY;
 
 use super::*;
+use crate::shared::facts::origin::Origin;
 use crate::shared::facts::publisher::Publisher;
-use crate::shared::facts::standing::Standing;
 use crate::shared::facts::{Active, Listed};
 
 const SUCCEEDS: &[&str] = &["/bin/true"];
@@ -60,8 +60,8 @@ impl Machine {
         facts.statements.attach(self.volume.path(), Authority::Gateway);
         facts.set_volume_ready(true);
         let release = Arc::new(ReleaseProfile { service: "report".into(), text, ..Default::default() });
-        let active = Active { policy, revision: None, credentials: Default::default(), image: None };
-        let listed = Listed { release, active, standing: Standing::Shipped };
+        let active = Active::unrevised(policy);
+        let listed = Listed { release, active, origin: Origin::Release };
         facts.profiles.publish_list(Publisher::for_test(), vec![listed]);
         house.start().await;
         house

@@ -6,8 +6,8 @@ use proptest::test_runner::RngSeed;
 
 use super::*;
 use crate::shared::facts::Listed;
+use crate::shared::facts::origin::Origin;
 use crate::shared::facts::publisher::Publisher;
-use crate::shared::facts::standing::Standing;
 use crate::shared::run::Run;
 
 const SHORT_GRACE: Duration = Duration::from_millis(40);
@@ -280,10 +280,9 @@ async fn a_job_that_runs_again_after_a_failure_holds_up_no_service_and_reports_i
     let facts = &house.registry.facts;
     let release =
         serde_json::json!({ "service": "job-0", "text": text, "sets": {}, "signers": [], "threshold": 0 });
-    let active =
-        crate::shared::facts::Active { policy, revision: None, credentials: Default::default(), image: None };
-    let (release, standing) = (Arc::new(serde_json::from_value(release).unwrap()), Standing::Shipped);
-    facts.profiles.publish_list(Publisher::for_test(), vec![Listed { release, active, standing }]);
+    let active = crate::shared::facts::Active::unrevised(policy);
+    let (release, origin) = (Arc::new(serde_json::from_value(release).unwrap()), Origin::Release);
+    facts.profiles.publish_list(Publisher::for_test(), vec![Listed { release, active, origin }]);
     house.start().await;
     house.running("job-0").await;
     house.running("1").await;

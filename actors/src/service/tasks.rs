@@ -20,9 +20,10 @@ use super::replicas::Record;
 use super::runner::{Cause, Runner};
 use super::{PUBLISHER, ServiceActor};
 use crate::shared::facts::images::ImageState;
+use crate::shared::facts::origin::Root;
 use crate::shared::facts::{
-    Facts, LocalCopies, LocalImages, LocalNode, NodeIntentions, REGISTRY, ServicePlacement, ServiceProfiles,
-    ServiceStates,
+    Active, Facts, Listed, LocalCopies, LocalImages, LocalNode, NodeIntentions, REGISTRY, ServicePlacement,
+    ServiceProfiles, ServiceStates,
 };
 use crate::shared::lifecycle::machine::Phase;
 use crate::shared::logs::output::{Output, Tail};
@@ -114,14 +115,14 @@ fn plan(inputs: &Inputs, service: &str, task: &str, image: Option<&str>) -> Resu
     if !inputs.copies.may_run(service) {
         return Err(inputs.copies.hold(service).unwrap_or_else(|| "the service is not placed there".into()));
     }
-    let is_first = current.image.is_none() && current.policy.is_deployed();
+    let is_first = current.root.lacks_version();
     let active = match image {
         None => inputs.images.image_of(service).map(|_| current)?,
         Some(image) => {
             let awaited = inputs.profiles.awaited_version(service).map(|it| it.active);
-            let awaited = awaited.filter(|it| it.image.is_some_and(|it| it.to_string() == image));
+            let awaited = awaited.filter(|it| it.root.image().is_some_and(|it| it.to_string() == image));
             let awaited = awaited.ok_or("the node does not wait for that version")?;
-            let state = awaited.image.and_then(|image| inputs.images.state(service, image));
+            let state = awaited.root.image().and_then(|image| inputs.images.state(service, image));
             matches!(state, Some(ImageState::Installed(_)))
                 .then_some(awaited)
                 .ok_or("the node is fetching the image")?
@@ -154,7 +155,7 @@ fn plan(inputs: &Inputs, service: &str, task: &str, image: Option<&str>) -> Resu
     Ok(TaskLaunch {
         policy: active.policy,
         task,
-        image: active.image,
+        image: active.root.image(),
         due_at: None,
         credentials: active.credentials,
         is_first,
@@ -289,9 +290,14 @@ fn terms(policy: &Policy, task: &Task) -> TaskTerms {
 }
 
 /// Returns `None` if the service is another node's to report, or has nothing to run.
-fn placement(placement: &ServicePlacement, images: &LocalImages, policy: &Policy) -> Option<Placement> {
-    let (name, nodes) = (&policy.name, placement.nodes_in_order());
-    if policy.is_deployed() && images.deployed().is_some_and(|all| all.get(name).is_none_or(Vec::is_empty)) {
+fn placement(
+    placement: &ServicePlacement,
+    images: &LocalImages,
+    name: &str,
+    root: Root,
+) -> Option<Placement> {
+    let nodes = placement.nodes_in_order();
+    if root.is_deployed() && images.deployed().is_some_and(|all| all.get(name).is_none_or(Vec::is_empty)) {
         return None;
     }
     match placement.holder(name) {
@@ -306,8 +312,10 @@ fn placement(placement: &ServicePlacement, images: &LocalImages, policy: &Policy
 pub fn report(facts: &Facts, volume_root: &std::path::Path) -> Result<NodeTasks, String> {
     let inputs = &Inputs::from(facts);
     let mut report = NodeTasks::default();
-    for policy in &inputs.profiles.policies() {
-        let Some(placement) = placement(&facts.placement, &inputs.images, policy) else { continue };
+    for Listed { active: Active { policy, root, .. }, .. } in &inputs.profiles.listed() {
+        let Some(placement) = placement(&facts.placement, &inputs.images, &policy.name, *root) else {
+            continue;
+        };
         let (service, awaited) = (&policy.name, inputs.profiles.awaited_version(&policy.name));
         let next = awaited
             .as_ref()
@@ -318,11 +326,11 @@ pub fn report(facts: &Facts, volume_root: &std::path::Path) -> Result<NodeTasks,
             (entry.terms, entry.obstacle) =
                 (terms(policy, task), plan(inputs, service, &task.name, None).err());
             entry.placement = placement;
-            entry.image = inputs.profiles.active(service).and_then(|it| it.image).map(|it| it.to_string());
+            entry.image = root.image().map(|it| it.to_string());
             entry.awaits = awaited.as_ref().filter(|_| next.is_some_and(|(_, it)| it.name == task.name)).map(
                 |awaited| {
                     let mut version = AwaitedVersion::default();
-                    version.image = awaited.active.image.map(|it| it.to_string()).unwrap_or_default();
+                    version.image = awaited.active.root.image().map(|it| it.to_string()).unwrap_or_default();
                     (version.sequence, version.obstacle) =
                         (awaited.sequence, plan(inputs, service, &task.name, Some(&version.image)).err());
                     version

@@ -11,7 +11,7 @@ use orama_sandbox::DataCopies;
 
 use super::{RestartServiceBecause, ServicesActor, StopService};
 use crate::describe;
-use crate::shared::facts::standing::Standing;
+use crate::shared::facts::origin::Origin;
 use crate::shared::facts::{
     AlarmBook, Facts, LocalCopies, LocalNode, ServiceProfiles, ServiceStates, Statements,
 };
@@ -87,7 +87,7 @@ async fn perform(
     }
     let policy = inputs.profiles.policy(&name).ok_or("this node has no such service")?;
     policy.check_data_command(matches!(action, DataAction::Delete(_)))?;
-    let is_refused = inputs.profiles.standing(&name).is_some_and(Standing::is_refused);
+    let is_refused = inputs.profiles.origin(&name).is_some_and(Origin::is_refused);
     if let Some(other) =
         inputs.profiles.policies().iter().find(|it| is_refused && declarations::shares_folder(it, &name))
     {

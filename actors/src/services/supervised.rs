@@ -10,7 +10,7 @@ use super::table::{Entry, Table};
 use super::{PUBLISHER, RefusedService, Roster, ServiceLinks, stop};
 use crate::service::launch::LaunchThread;
 use crate::service::{self, ServiceActor, ServicePlan};
-use crate::shared::facts::standing::Standing;
+use crate::shared::facts::origin::{Origin, Standing};
 use crate::shared::facts::{ServiceProfiles, ServiceStates};
 use crate::shared::ports::Console;
 use crate::shared::supervise::{GaveUp, INTENSITY, Link, RestartBook, supervise};
@@ -89,14 +89,14 @@ impl Supervised {
         let listed = profiles.listed();
         for Entry { plan, link, declared } in self.table.entries() {
             let Some((release, task)) = declared else { continue };
-            let standing = listed.iter().find(|it| Arc::ptr_eq(&it.release, &release)).map(|it| it.standing);
-            if standing == Some(Standing::Declared) {
+            let origin = listed.iter().find(|it| Arc::ptr_eq(&it.release, &release)).map(|it| it.origin);
+            if origin == Some(Origin::Settings(Standing::Accepted)) {
                 continue;
             }
             if !states.is_at_rest(&plan.name) || states.has_running_task(&plan.name) {
                 // If this message is lost, the next change of the service or of the list repeats it.
                 let _ = link.tell(service::Stop { why: "it was removed".into() });
-            } else if standing.is_none() {
+            } else if origin.is_none() {
                 task.abort();
                 self.table.remove(&plan.name);
                 supervisor.restarts.tasks().remove(&task_name(&plan.name));
@@ -104,7 +104,7 @@ impl Supervised {
             }
         }
         let mut added = Vec::new();
-        for it in listed.into_iter().filter(|it| it.standing == Standing::Declared) {
+        for it in listed.into_iter().filter(|it| it.origin == Origin::Settings(Standing::Accepted)) {
             if self.table.get(&it.release.service).is_none() {
                 added.push(it.release.service.clone());
                 let entry =

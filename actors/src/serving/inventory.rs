@@ -8,8 +8,8 @@ use orama_protocol::alarms::AlarmPrefix;
 use orama_protocol::service_data::OwnData;
 
 use super::{Inputs, PUBLISHER};
+use crate::shared::facts::origin::Origin;
 use crate::shared::facts::placement::Holder;
-use crate::shared::facts::standing::Standing;
 use crate::shared::facts::{ClosedToData, ClusterMembership, Facts};
 
 /// Returns `None` while the volume is closed. It opens the folder of each service that is not placed here.
@@ -76,7 +76,7 @@ pub(super) fn report_left_behind(inputs: &Inputs) {
             let node_id = &own.node_id;
             let give_up = format!("`orama service set-aside {name} --node {node_id}`");
             let next = match data.home.as_ref().is_none_or(|home| home == node_id) {
-                true if inputs.profiles.standing(&name).is_some_and(Standing::is_refused) => {
+                true if inputs.profiles.origin(&name).is_some_and(Origin::is_refused) => {
                     format!("this node refuses its profile; see `orama service status {name}`")
                 }
                 true => format!(

@@ -7,8 +7,8 @@ use std::net::Ipv4Addr;
 use orama_policy::State;
 
 use super::Inputs;
+use crate::shared::facts::origin::{Origin, Standing};
 use crate::shared::facts::placement::{Assignment, Holder};
-use crate::shared::facts::standing::Standing;
 use crate::shared::facts::{Departure, LocalNode, NodeFacts, ServiceProfiles};
 
 /// How many control-plane nodes are asked. A cluster has as many voters.
@@ -142,7 +142,7 @@ impl Spread {
             chosen,
             assignment,
             has_ports,
-            is_leaving: inputs.profiles.standing(service) == Some(Standing::Leaving),
+            is_leaving: inputs.profiles.origin(service) == Some(Origin::Settings(Standing::Leaving)),
         }
     }
 }

@@ -17,7 +17,7 @@ use super::latest::Latest;
 use super::machine::Machine;
 use super::placement::Shipped;
 use super::profile::Profile;
-use crate::shared::facts::standing::Standing;
+use crate::shared::facts::origin::{Origin, Standing};
 
 impl Machine {
     /// Returns whether the list has changed. `stored` reads a new service's file, and `has_ended` says whether a service
@@ -36,8 +36,8 @@ impl Machine {
             std::mem::replace(&mut self.listed_for, latest.sequence) != latest.sequence || has_shrunk;
         let Some(wanted) = latest.declarations.as_ref().filter(|_| is_due) else { return has_shrunk };
 
-        let before = self.standings();
-        for profile in self.profiles.iter_mut().filter(|profile| profile.standing != Standing::Shipped) {
+        let before = self.origins();
+        for profile in self.profiles.iter_mut().filter(|profile| profile.origin.is_declared()) {
             if wanted.get(profile.name()).is_none_or(|it| it.profile != profile.declared_text) {
                 profile.leave();
             }
@@ -48,15 +48,15 @@ impl Machine {
                 self.unlisted.insert(name.clone(), why);
             }
         }
-        has_shrunk || self.standings() != before
+        has_shrunk || self.origins() != before
     }
 
     pub fn has_leaving(&self) -> bool {
         self.profiles.iter().any(Profile::is_leaving)
     }
 
-    fn standings(&self) -> Vec<Standing> {
-        self.profiles.iter().map(|profile| profile.standing).collect()
+    fn origins(&self) -> Vec<Origin> {
+        self.profiles.iter().map(|profile| profile.origin).collect()
     }
 
     /// Fails if the service cannot even be listed as refused.
@@ -69,10 +69,14 @@ impl Machine {
     ) -> Result<(), String> {
         let known = self.profiles.iter().position(|profile| profile.name() == name);
         match known.map(|index| &self.profiles[index]) {
-            Some(profile) if profile.standing == Standing::Shipped => {
+            Some(profile) if profile.origin == Origin::Release => {
                 return Err(format!("the release's service {name} has taken the place of the added one"));
             }
-            Some(profile) if profile.standing == Standing::Declared || profile.is_leaving() => return Ok(()),
+            Some(profile)
+                if profile.origin == Origin::Settings(Standing::Accepted) || profile.is_leaving() =>
+            {
+                return Ok(());
+            }
             Some(_) | None => {}
         }
         let any = self.profiles.first().ok_or("cannot declare a service: the release has none")?;
@@ -100,7 +104,7 @@ impl Machine {
         if !profile.is_approved() {
             resolved.check_signatures(release, &declaration.signatures)?;
         }
-        let others = self.profiles.iter().filter(|other| !other.standing.is_refused());
+        let others = self.profiles.iter().filter(|other| !other.origin.is_refused());
         declarations::check_beside(&resolved.policy, &Vec::from_iter(others.map(|it| &*it.shipped.policy)))
     }
 }

@@ -18,13 +18,13 @@ use super::placement::{Shipped, runs_on_worker};
 use crate::shared::facts::Active;
 use crate::shared::facts::Listed;
 use crate::shared::facts::images::ImageState;
-use crate::shared::facts::standing::Standing;
+use crate::shared::facts::origin::{Origin, Root, Standing};
 use crate::shared::facts::task_runs::Awaited;
 
 #[derive(Clone)]
 pub(super) struct Profile {
     pub shipped: Shipped,
-    pub standing: Standing,
+    pub origin: Origin,
     /// The profile in the service's declaration. `shipped` has a placeholder if this release cannot read it.
     pub declared_text: String,
     /// Why this node refuses the service's declaration.
@@ -62,12 +62,7 @@ pub(super) struct ProfileReport {
 
 impl Shipped {
     fn unrevised(&self) -> Active {
-        Active {
-            policy: Arc::clone(&self.policy),
-            revision: None,
-            credentials: Values::default(),
-            image: None,
-        }
+        Active::unrevised(Arc::clone(&self.policy))
     }
 
     /// Verifies the wanted profile against the release. Returns it, and whether its revision is ignored
@@ -88,7 +83,7 @@ impl Profile {
         Self {
             active: shipped.unrevised(),
             shipped,
-            standing: Standing::Shipped,
+            origin: Origin::Release,
             declared_text: String::new(),
             refusal: None,
             removal: Removal::None,
@@ -103,11 +98,14 @@ impl Profile {
     /// Returns a declared service, which is refused until [`Self::admit`]. The file of an earlier service with that name
     /// is ignored.
     pub fn declared(shipped: Shipped, (text, approval): (&str, &str), stored: Stored) -> Self {
-        let mut profile =
-            Self { standing: Standing::Refused, declared_text: text.into(), ..Self::new(shipped, None) };
+        let mut profile = Self {
+            origin: Origin::Settings(Standing::Refused),
+            declared_text: text.into(),
+            ..Self::new(shipped, None)
+        };
         if stored.approval.as_deref() == Some(approval) {
             profile.load(stored);
-            profile.standing = Standing::Displaced;
+            profile.origin = Origin::Settings(Standing::Displaced);
         }
         profile
     }
@@ -121,8 +119,9 @@ impl Profile {
     pub fn admit(&mut self, verdict: Result<String, String>, latest: &Latest) {
         match verdict {
             Ok(approval) => {
-                (self.standing, self.refusal, self.stored.approval) =
-                    (Standing::Declared, None, Some(approval));
+                self.origin = Origin::Settings(Standing::Accepted);
+                self.refusal = None;
+                self.stored.approval = Some(approval);
                 self.take_first_credentials(latest);
             }
             Err(why) => self.refusal = Some(why),
@@ -131,7 +130,8 @@ impl Profile {
 
     /// Begins the removal of a declared service. A refused one stays refused, so that it gets no rights meanwhile.
     pub fn leave(&mut self) {
-        self.standing = if self.standing.is_refused() { Standing::Refused } else { Standing::Leaving };
+        let standing = if self.origin.is_refused() { Standing::Refused } else { Standing::Leaving };
+        self.origin = Origin::Settings(standing);
         if !self.is_leaving() {
             self.removal = Removal::Begun;
         }
@@ -149,7 +149,7 @@ impl Profile {
         Listed {
             release: Arc::clone(&self.shipped.release),
             active: self.active.clone(),
-            standing: self.standing,
+            origin: self.origin,
         }
     }
 
@@ -164,7 +164,8 @@ impl Profile {
         let verify = |wanted| self.shipped.verify(wanted, &stored.cluster);
         let verified = verify(&stored.confirmed).or_else(|_| verify(&mode));
         self.active = verified.map_or_else(|_| self.shipped.unrevised(), |(active, _)| active);
-        (self.active.credentials, self.active.image) = (stored.credentials.clone(), stored.image);
+        self.active.credentials = stored.credentials.clone();
+        self.active.root.set_image(stored.image);
         self.stored = stored;
     }
 
@@ -185,10 +186,9 @@ impl Profile {
     /// Returns the image that these settings give the service. It is adopted without a trial if the node has no other
     /// to run. A node that does not run the service forgets its version, so that it never returns to an outdated one.
     fn follow_image(&mut self, latest: &Latest, is_off: bool, has_task: bool) -> Option<Hash> {
-        let (name, current) = (self.name(), self.active.image);
-        let Some(deployed) = latest.deployed.as_ref().filter(|_| self.shipped.policy.is_deployed()) else {
-            return current;
-        };
+        let Root::Deployed(current) = self.active.root else { return None };
+        let Some(deployed) = &latest.deployed else { return current };
+        let name = self.name();
         let wanted = deployed.get(name).and_then(|images| images.last().copied()).filter(|_| !is_off);
         let is_missing = |image| {
             matches!(latest.image_state(name, image), Some(ImageState::Missing | ImageState::Failed(_)))
@@ -198,7 +198,8 @@ impl Profile {
             |image: &Hash| self.passed == Some(*image) || self.verdict(latest, *image) == Some(None);
         self.passed = wanted.filter(has_passed);
         if wanted.is_none() || is_free && (!has_task || self.passed.is_some()) {
-            (self.active.image, self.stored.image) = (wanted, wanted);
+            self.active.root = Root::Deployed(wanted);
+            self.stored.image = wanted;
         }
         wanted
     }
@@ -218,15 +219,15 @@ impl Profile {
         stored: Stored,
     ) -> (ProfileChange, Option<String>) {
         // The task of a first version needs the packet filter of its profile.
-        if self.active.image.is_none() {
-            (self.active, self.stored) =
-                (Active { image: None, ..new.clone() }, Stored { image: None, ..stored });
+        if self.active.root.lacks_version() {
+            self.active = Active { root: Root::Deployed(None), ..new.clone() };
+            self.stored = Stored { image: None, ..stored };
         }
-        if let Some(why) = new.image.and_then(|image| self.verdict(latest, image)).flatten() {
+        if let Some(why) = new.root.image().and_then(|image| self.verdict(latest, image)).flatten() {
             return (ProfileChange::Reverted, Some(why));
         }
         if let Some(ImageState::Failed(why)) =
-            new.image.and_then(|image| latest.image_state(self.name(), image))
+            new.root.image().and_then(|image| latest.image_state(self.name(), image))
         {
             return (ProfileChange::Refused, Some(why.clone()));
         }
@@ -310,13 +311,14 @@ impl Profile {
             true => self.set_credentials(Values::default()),
             false => self.take_first_credentials(latest),
         }
-        let (before, verified) = (self.active.image, self.shipped.verify(&wanted, &latest.cluster));
+        let before = self.active.root;
+        let verified = self.shipped.verify(&wanted, &latest.cluster);
         let has_task =
             verified.as_ref().map_or(&self.active, |(new, _)| new).policy.task_before_version().is_some();
         let image = self.follow_image(latest, is_off, has_task);
-        let is_first = self.active.image != before;
+        let is_first = self.active.root != before;
         let (mut new, superseded) = verified.map_err(refused)?;
-        new.image = image;
+        new.root.set_image(image);
         if !is_off {
             new.credentials = Self::credentials_for(&new, latest)?;
         }
@@ -327,7 +329,7 @@ impl Profile {
             return Err(refused("this release does not understand all of the settings".into()));
         }
         // Gateways take a deployed service's names and ports from its profile, also where it does not run.
-        if !is_understood || is_new && is_off && !self.shipped.policy.is_deployed() {
+        if !is_understood || is_new && is_off && !new.root.is_deployed() {
             return Err((ProfileChange::Done, note));
         }
         // A rollback would activate a superseded revision, so store it only if it has passed a trial here.
@@ -338,11 +340,11 @@ impl Profile {
         let cluster = if wanted == Service::default() { String::new() } else { latest.cluster.clone() };
         let (credentials, approval) = (new.credentials.clone(), self.stored.approval.clone());
         let stored = Stored { cluster, confirmed: wanted, reverted: None, credentials, approval, image };
-        if has_task && image != self.active.image && self.passed.is_none() {
+        if has_task && new.root != self.active.root && self.passed.is_none() {
             return Err(self.await_task(latest, new, stored));
         }
         // Without a version there is nothing to try a profile on, and the first version starts with the latest one.
-        if !is_new || self.shipped.policy.is_deployed() && (is_first || image.is_none()) {
+        if !is_new || is_first || new.root.lacks_version() {
             (self.active, self.stored) = (new, stored);
             return Err((ProfileChange::Done, note));
         }

@@ -20,6 +20,7 @@ mod local_images;
 mod machines;
 mod membership;
 mod node;
+pub(crate) mod origin;
 pub(crate) mod placement;
 mod profiles;
 pub(crate) mod publisher;
@@ -29,7 +30,6 @@ mod service_profiles;
 mod service_states;
 #[cfg(feature = "stand-in")]
 mod stand_in;
-pub(crate) mod standing;
 pub(crate) mod task_runs;
 mod timeline;
 mod volume;

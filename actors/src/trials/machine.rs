@@ -144,7 +144,7 @@ impl Machine {
 
     /// Returns how long the service must stay healthy on this node.
     fn soak(&self, survey: &Survey, [old, new]: [&Active; 2]) -> Duration {
-        if new.image != old.image && new.has_profile_of(old) {
+        if new.root != old.root && new.has_profile_of(old) {
             return self.limit / VERSION_SHARE;
         }
         let has_passed = |PeerState { profile, healthy }: &&PeerState| {
@@ -221,7 +221,7 @@ impl Machine {
             if is_job { status.healthy && status.pid.is_none() || healthy_since.is_some() } else { is_new };
         *healthy_since = (is_new && status.healthy).then(|| healthy_since.unwrap_or(now));
         // The programs of an image try calls and do without them, as they must under Docker.
-        let is_deployed = matches!(&self.change.kind, Kind::Profile { new, .. } if new.policy.is_deployed()
+        let is_deployed = matches!(&self.change.kind, Kind::Profile { new, .. } if new.root.is_deployed()
             && new.policy.seccomp.default_action != orama_policy::Action::Kill);
         let why = match (crash, blocked.filter(|_| is_new && !is_deployed), *healthy_since) {
             (Some(crash), _, _) => crash.cause,

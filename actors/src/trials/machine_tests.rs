@@ -297,7 +297,7 @@ fn a_network_stays_only_if_the_same_peers_answer_as_well_as_before() {
 fn only_this_node_confirms_a_profile_and_one_peer_cannot_shorten_its_trial() {
     let text = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\nseccomp.mode = 'enforce'\nseccomp.sets = ['base']";
     let active = Active {
-        image: None,
+        root: crate::shared::facts::origin::Root::Node,
         policy: Arc::new(Policy::parse("app.toml", text, &Sets::builtin()).unwrap()),
         revision: None,
         credentials: Default::default(),

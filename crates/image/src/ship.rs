@@ -130,7 +130,8 @@ impl Shipment {
                 .map_err(|error| ShipError::Profile(error.to_string()))?;
             profiles.push((policy, file.clone()));
         }
-        let roots = profiles.iter().filter_map(|(policy, _)| Some(tree.0.join(&policy.own_root()?.folder)));
+        let roots =
+            profiles.iter().filter_map(|(policy, _)| Some(tree.0.join(policy.own_root()?.source.folder()?)));
         let files = tree.inspect(&Vec::from_iter(roots))?;
         for (policy, file) in &profiles {
             self.check_beside_others(policy, file)?;

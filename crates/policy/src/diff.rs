@@ -228,8 +228,7 @@ fn surroundings(changes: &mut Changes, old: &Policy, new: &Policy) {
 
     changes.subject = "files";
     let seen = |root: Option<&crate::OwnRoot>| match root {
-        Some(root) if root.is_image => "has a deployed image as its root".to_owned(),
-        Some(root) => format!("has the folder {} as its root", root.folder.display()),
+        Some(root) => format!("has {} as its root", root.source),
         None => "sees the node's libraries".to_owned(),
     };
     let (before, now) = (seen(old.own_root()), seen(root.as_ref()));

@@ -56,12 +56,7 @@ fn additions(policy: &Policy) -> Vec<String> {
     lines.extend(policy.tasks().iter().map(|task| format!("with a task: {task}")));
     lines.extend(policy.credentials().iter().map(|name| format!("with the credential {name}")));
     if let Some(root) = policy.own_root() {
-        let place = if root.is_image {
-            "a deployed image".into()
-        } else {
-            format!("the folder {}", root.folder.display())
-        };
-        lines.push(format!("in {place} as its root, in place of the node's files"));
+        lines.push(format!("in {} as its root, in place of the node's files", root.source));
         lines
             .extend(root.working_directory.iter().map(|path| format!("in the directory {}", path.display())));
         let others = policy.started_programs().chain(&root.programs).filter(|path| **path != policy.binary);

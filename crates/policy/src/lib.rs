@@ -58,7 +58,7 @@ pub use lint::{Finding, Severity, Source, lint, lint_directory};
 pub use load::{Loaded, Refused, declared_name, load_dir, read_bounded, toml_files};
 pub use names::{Capability, Device, Signal, is_interpreter};
 pub use network::Network;
-pub use own_root::{DEFAULT_UMASK, OwnRoot, ROOTS, StepOptions};
+pub use own_root::{DEFAULT_UMASK, OwnRoot, ROOTS, RootSource, StepOptions};
 pub use patch::{Observed, patch, patch_with_sets};
 pub use ports::{Https, Tls, is_host_name, reserved_for};
 pub use revision::Revision;

@@ -103,19 +103,25 @@ impl RawRoot {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnRoot {
-    /// Relative to the profile's file, on the author's machine.
-    pub folder: PathBuf,
+    pub source: RootSource,
     /// What may be executed besides the binary and the programs of the steps.
     pub programs: Vec<PathBuf>,
     /// The paths of the folder that are omitted, or that the sandbox replaces.
     pub hidden: Vec<PathBuf>,
-    /// Whether the root is a deployed image. `folder` means nothing then.
-    pub is_image: bool,
     pub executes_all: bool,
     pub volumes: Vec<PathBuf>,
     pub temporary: Vec<PathBuf>,
     pub working_directory: Option<PathBuf>,
     pub umask: u32,
+}
+
+/// Where the files of a service's own root come from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RootSource {
+    /// A folder that the image builder copies. The path is relative to the profile's file, on the author's machine.
+    Folder(PathBuf),
+    /// The image that `orama deploy` sends.
+    Image,
 }
 
 /// What a `[[prepare]]` step has beyond [`crate::Prepare`].
@@ -124,6 +130,24 @@ pub struct StepOptions {
     pub program: PathBuf,
     /// The profile's files are written before this step.
     pub with_files: bool,
+}
+
+impl RootSource {
+    pub fn folder(&self) -> Option<&Path> {
+        match self {
+            Self::Folder(folder) => Some(folder),
+            Self::Image => None,
+        }
+    }
+}
+
+impl std::fmt::Display for RootSource {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Folder(folder) => write!(out, "the folder {}", folder.display()),
+            Self::Image => out.write_str("a deployed image"),
+        }
+    }
 }
 
 impl OwnRoot {
@@ -155,10 +179,9 @@ impl OwnRoot {
             report.add(text.span(), "`working_directory` must be absolute");
         }
         let mut root = Self {
-            folder,
+            source: if raw.is_image() { RootSource::Image } else { RootSource::Folder(folder) },
             programs,
             hidden,
-            is_image: raw.is_image(),
             executes_all: raw.execute_all,
             volumes,
             temporary,
@@ -242,7 +265,7 @@ impl Policy {
 
     /// Whether its root is an image that `orama deploy` sends.
     pub fn is_deployed(&self) -> bool {
-        self.own_root().is_some_and(|root| root.is_image)
+        self.own_root().is_some_and(|root| root.source == RootSource::Image)
     }
 
     /// Returns one entry for each step of `prepare`.

@@ -159,14 +159,17 @@ fn filesystem(old: &Filesystem, new: &Filesystem) -> Class {
 
 fn root(old: &OwnRoot, new: &OwnRoot) -> Class {
     // The paths decide what a release has of a folder. A deployed image has all its files.
-    let paths =
-        if old.is_image || hidden_and_seeded(old) == hidden_and_seeded(new) { Ranked } else { ROOT_FILES };
+    let paths = if old.source == crate::RootSource::Image || hidden_and_seeded(old) == hidden_and_seeded(new)
+    {
+        Ranked
+    } else {
+        ROOT_FILES
+    };
     keys!(
         old,
         new,
         OwnRoot {
-            is_image: ROOT_FILES,
-            folder: ROOT_FILES,
+            source: ROOT_FILES,
             hidden: paths,
             volumes: paths,
             temporary: paths,

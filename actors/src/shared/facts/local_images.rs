@@ -9,6 +9,7 @@ use orama_release::Hash;
 
 use super::ServiceProfiles;
 use super::images::{ImageState, Images, Installed, Shared};
+use super::origin::Root;
 use super::publisher::{self, Publisher};
 
 /// A handle to this node's deployed images.
@@ -46,14 +47,14 @@ impl LocalImages {
 
     /// Returns the image that the service starts with, or why it has none. A service that is not deployed needs none.
     pub(crate) fn image_of(&self, service: &str) -> Result<Option<Arc<Installed>>, String> {
-        let Some(active) = self.0.profiles.active(service).filter(|it| it.policy.is_deployed()) else {
+        let Some(Root::Deployed(image)) = self.0.profiles.root(service) else {
             return Ok(None);
         };
         let deploy = || match self.0.profiles.awaited_version(service) {
             Some(_) => format!("{service} waits for the task before its version; see `orama task list`"),
             None => format!("no version of {service} is deployed; run `orama deploy IMAGE --name {service}`"),
         };
-        match self.state(service, active.image.ok_or_else(deploy)?) {
+        match self.state(service, image.ok_or_else(deploy)?) {
             Some(ImageState::Installed(installed)) => Ok(Some(installed)),
             Some(ImageState::Failed(why)) => Err(format!("{service} waits for its image: {why}")),
             Some(ImageState::Missing) => Err(format!("{service} waits while the node fetches its image")),
@@ -63,19 +64,14 @@ impl LocalImages {
 
     /// Returns whether the service has a version that the node has not looked at yet.
     pub(crate) fn is_verifying(&self, service: &str) -> bool {
-        self.0
-            .profiles
-            .active(service)
-            .and_then(|it| it.image)
-            .is_some_and(|image| self.state(service, image).is_none())
+        let image = self.0.profiles.root(service).and_then(Root::image);
+        image.is_some_and(|image| self.state(service, image).is_none())
     }
 
     /// Returns whether the service is deployed, and has no version or waits for its files.
     pub(crate) fn lacks_image(&self, service: &str) -> bool {
-        let active = self.0.profiles.active(service).filter(|it| it.policy.is_deployed());
-        active.is_some_and(|it| {
-            it.image.is_none_or(|image| self.state(service, image) == Some(ImageState::Missing))
-        })
+        let Some(Root::Deployed(image)) = self.0.profiles.root(service) else { return false };
+        image.is_none_or(|image| self.state(service, image) == Some(ImageState::Missing))
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -12,14 +12,13 @@ use orama_policy::{Policy, State};
 use orama_protocol::profiles::{ProfileInUse, ReleaseProfile};
 use orama_protocol::tasks::Verdict;
 use orama_protocol::trials::{Trial, Turn};
-use orama_release::Hash;
 
 use super::copies::Copies;
 use super::images::Images;
 use super::instances::Instances;
 use super::layered::Layered;
+use super::origin::{Origin, Root};
 use super::placement::{Placement, ServingNodes};
-use super::standing::Standing;
 
 #[derive(Default)]
 pub struct Profiles {
@@ -49,7 +48,7 @@ pub struct Profiles {
 pub(super) struct Entry {
     pub release: Arc<ReleaseProfile>,
     pub active: Layered<Active>,
-    pub standing: Standing,
+    pub origin: Origin,
     /// The progress of a profile change. `ServiceProfiles::in_use` adds the fields that `active` and the placement
     /// decide.
     pub progress: ProfileInUse,
@@ -59,13 +58,13 @@ pub(super) struct Entry {
 pub(crate) struct Listed {
     pub release: Arc<ReleaseProfile>,
     pub active: Active,
-    pub standing: Standing,
+    pub origin: Origin,
 }
 
 impl Entry {
-    pub fn new(Listed { release, active, standing }: Listed) -> Self {
+    pub fn new(Listed { release, active, origin }: Listed) -> Self {
         let progress = ProfileInUse { base: release.sha256(), ..ProfileInUse::default() };
-        Self { release, active: Layered::new(active), standing, progress }
+        Self { release, active: Layered::new(active), origin, progress }
     }
 }
 
@@ -85,17 +84,21 @@ pub(crate) struct Active {
     /// The owner's revision of the profile, or `None` for the profile as the release ships it.
     pub revision: Option<String>,
     pub credentials: Values,
-    /// The version of a deployed service.
-    pub image: Option<Hash>,
+    pub root: Root,
 }
 
 impl Active {
+    /// Returns the profile as its release or declaration has it, without credentials or a version.
+    pub fn unrevised(policy: Arc<Policy>) -> Self {
+        Self { root: Root::of(&policy), policy, revision: None, credentials: Values::default() }
+    }
+
     pub fn mode(&self) -> &'static str {
         mode_name(self.policy.seccomp.mode)
     }
 
     pub fn is(&self, other: &Self) -> bool {
-        self.image == other.image && self.has_profile_of(other)
+        self.root == other.root && self.has_profile_of(other)
     }
 
     pub fn has_profile_of(&self, other: &Self) -> bool {
@@ -129,7 +132,7 @@ impl Profiles {
     }
 
     pub(super) fn runs_on(&self, node_id: &str, service: &str) -> bool {
-        self.services.get(service).is_none_or(|entry| entry.standing.may_run())
+        self.services.get(service).is_none_or(|entry| entry.origin.may_run())
             && !self.is_away(node_id, service)
             && self.placement.runs_on(node_id, service)
     }
@@ -162,7 +165,7 @@ impl Profiles {
     }
 
     pub(super) fn awaits_serving(&self, service: &str) -> bool {
-        self.services.get(service).is_some_and(|entry| entry.standing != Standing::Shipped)
+        self.services.get(service).is_some_and(|entry| entry.origin.is_declared())
             && !self.considered.contains(service)
             && !self.data_of(service).is_empty()
     }

@@ -15,9 +15,9 @@ use orama_protocol::trials::{Trial, Turn};
 use tokio::sync::watch;
 
 use super::layered::Layered;
+use super::origin::{Origin, Root, Standing};
 use super::profiles::{Active, Awaited, Entry, Listed, Profiles, Verdicts};
 use super::publisher::{self, Publisher};
-use super::standing::Standing;
 use super::{AlarmBook, LocalNode};
 
 /// The alarms `KIND-SERVICE` that can outlast their service's process. Nobody would clear them once it is gone.
@@ -82,28 +82,35 @@ impl ServiceProfiles {
     pub(crate) fn listed(&self) -> Vec<Listed> {
         let profiles = self.0.channel.borrow();
         let entries = profiles.order.iter().filter_map(|name| profiles.services.get(name));
-        let listed = |Entry { release, active, standing, .. }: &Entry| Listed {
+        let listed = |Entry { release, active, origin, .. }: &Entry| Listed {
             release: Arc::clone(release),
             active: active.get().clone(),
-            standing: *standing,
+            origin: *origin,
         };
-        entries.filter(|entry| !entry.standing.is_refused()).map(listed).collect()
+        entries.filter(|entry| !entry.origin.is_refused()).map(listed).collect()
     }
 
     /// Returns the services that have run before, and that this release refuses.
     pub(crate) fn displaced(&self) -> Vec<String> {
         let profiles = self.0.channel.borrow();
-        let displaced = profiles.services.iter().filter(|(_, entry)| entry.standing == Standing::Displaced);
+        let displaced = profiles
+            .services
+            .iter()
+            .filter(|(_, entry)| entry.origin == Origin::Settings(Standing::Displaced));
         displaced.map(|(name, _)| name.clone()).collect()
     }
 
-    pub(crate) fn standing(&self, service: &str) -> Option<Standing> {
-        Some(self.0.channel.borrow().services.get(service)?.standing)
+    pub(crate) fn origin(&self, service: &str) -> Option<Origin> {
+        Some(self.0.channel.borrow().services.get(service)?.origin)
+    }
+
+    pub(crate) fn root(&self, service: &str) -> Option<Root> {
+        Some(self.0.channel.borrow().services.get(service)?.active.get().root)
     }
 
     /// Returns whether the service comes from the owner's settings, and not from the release.
     pub(crate) fn is_declared(&self, service: &str) -> bool {
-        self.standing(service).is_some_and(|standing| standing != Standing::Shipped)
+        self.origin(service).is_some_and(Origin::is_declared)
     }
 
     pub(crate) fn data_of(&self, service: &str) -> Vec<String> {
@@ -120,7 +127,7 @@ impl ServiceProfiles {
             for listed in list {
                 let name = listed.release.service.clone();
                 let entry = match gone.remove(&name).filter(|it| Arc::ptr_eq(&it.release, &listed.release)) {
-                    Some(entry) => Entry { standing: listed.standing, ..entry },
+                    Some(entry) => Entry { origin: listed.origin, ..entry },
                     None => Entry::new(listed),
                 };
                 profiles.services.insert(name, entry);

@@ -166,19 +166,22 @@ fn a_service_that_an_operator_stops_during_the_trial_is_not_judged() {
 
 #[test]
 fn a_declared_service_counts_as_down_if_it_ran_before_this_release_refused_it() {
+    use crate::shared::facts::origin::{Origin, Standing};
     use crate::shared::facts::publisher::Publisher;
-    use crate::shared::facts::standing::Standing;
     use crate::shared::facts::{Active, Listed};
 
-    let listed = |(name, standing): (&str, _)| {
+    let listed = |(name, origin): (&str, _)| {
         let text =
             format!("version = 1\nname = '{name}'\nbinary = '/a'\nuser.uid = 9\nseccomp.mode = 'audit'");
         let policy = Arc::new(orama_policy::Policy::parse(name, &text, &orama_policy::Sets::none()).unwrap());
         let release = orama_protocol::profiles::ReleaseProfile { service: name.into(), ..Default::default() };
-        let active = Active { policy, revision: None, credentials: Default::default(), image: None };
-        Listed { release: Arc::new(release), active, standing }
+        let active = Active::unrevised(policy);
+        Listed { release: Arc::new(release), active, origin }
     };
-    let (facts, list) = (Facts::default(), [("ran", Standing::Displaced), ("unsigned", Standing::Refused)]);
+    let (facts, list) = (
+        Facts::default(),
+        [("ran", Origin::Settings(Standing::Displaced)), ("unsigned", Origin::Settings(Standing::Refused))],
+    );
     facts.profiles.publish_list(Publisher::for_test(), list.map(listed).into());
     assert_eq!(
         Vec::from_iter(super::judged_services(&facts.profiles, &facts.images, &facts.states)),

@@ -66,7 +66,7 @@ pub fn resolve(declared: &ReleaseProfile, cluster: &str) -> Result<Resolved, Str
         (policy.name != *name, format!("its profile has the name {}", policy.name)),
         (RESERVED.contains(&name.as_str()), "that name belongs to OramaOS".into()),
         (
-            policy.own_root().is_some_and(|root| !root.is_image),
+            policy.own_root().is_some_and(|root| root.source.folder().is_some()),
             "only a service of the release can have [root] as a folder; deploy an image".into(),
         ),
         (policy.is_replicated(), "only a service of the release can have [cluster]".into()),

@@ -28,10 +28,11 @@ impl Shipment {
         root: &OwnRoot,
         tree: Tree<'_>,
     ) -> Result<PathBuf, ShipError> {
-        let (name, folder) = (&policy.name, tree.0.join(&root.folder));
-        if root.is_image {
+        let name = &policy.name;
+        let Some(relative) = root.source.folder() else {
             return Err(refused(tree.0, format!("the [root] of {name} is an image; use `orama deploy`")));
-        }
+        };
+        let folder = tree.0.join(relative);
         if !folder.is_dir() {
             return Err(refused(
                 &folder,
@@ -41,7 +42,7 @@ impl Shipment {
         let above_hidden =
             root.hidden.iter().flat_map(|path| path.ancestors().skip(1)).map(|path| below(&folder, path));
         let above_root =
-            root.folder.ancestors().filter(|path| path.parent().is_some()).map(|path| tree.0.join(path));
+            relative.ancestors().filter(|path| path.parent().is_some()).map(|path| tree.0.join(path));
         if let Some(link) = above_root.chain(above_hidden).find(|path| path.is_symlink()) {
             let why = "it is a link, but the root and the folders above omitted or writable paths must be real ones";
             return Err(refused(&link, format!("{why}; name its target in the profile")));

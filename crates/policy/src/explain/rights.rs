@@ -19,7 +19,7 @@ pub(super) fn files(spec: &Policy) -> Vec<String> {
     };
     let filesystem = &spec.filesystem;
     let (mut lines, root) = (Vec::new(), spec.own_root());
-    let is_working_there = !root.is_some_and(|root| root.is_image || root.working_directory.is_some());
+    let is_working_there = !spec.is_deployed() && root.is_none_or(|root| root.working_directory.is_none());
     lines.push(match spec.data_dir() {
         None if root.is_some_and(|root| !root.temporary.is_empty()) => "keeps no data".to_owned(),
         None => "may write only to its private /tmp".to_owned(),

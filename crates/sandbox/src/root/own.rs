@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use nix::sys::resource::Resource::RLIMIT_NOFILE;
 use nix::sys::resource::{getrlimit, setrlimit};
-use orama_policy::OwnRoot;
+use orama_policy::{OwnRoot, RootSource};
 
 use super::{CA_BUNDLE, View, relative};
 use crate::error::PrepareError;
@@ -75,10 +75,10 @@ impl View {
             folder,
             Path::new("/"),
             &hidden,
-            if root.is_image { MOUNTS_MAX } else { usize::MAX },
+            if root.source == RootSource::Image { MOUNTS_MAX } else { usize::MAX },
         )?;
         self.seed.0 = folder.into();
-        if root.is_image {
+        if root.source == RootSource::Image {
             self.add_accounts(folder);
         }
         self.shown.sort_by(|left, right| left.path.cmp(&right.path));

@@ -166,8 +166,8 @@ fn command(words: &[String], root: Option<&Path>) -> Result<Option<(PathBuf, Vec
 }
 
 fn root_folder(policy: &Policy, file: &Path) -> Result<Option<PathBuf>, Failure> {
-    let Some(root) = policy.own_root() else { return Ok(None) };
-    let folder = file.with_file_name("").join(&root.folder);
+    let Some(relative) = policy.own_root().and_then(|root| root.source.folder()) else { return Ok(None) };
+    let folder = file.with_file_name("").join(relative);
     fs::canonicalize(&folder).map(Some).map_err(|error| {
         Failure::new(Exit::Usage, format!("cannot open the root {}: {error}", folder.display()))
             .next("unpack it there, or correct `folder` in [root]")
