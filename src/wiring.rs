@@ -77,7 +77,7 @@ pub async fn run_on(
     let (disk, config) = (platform.boot_disk(), &mut settings.config);
     if let Some(disk) = disk
         && trial::booted(&disk.esp, &system.root_hash).is_some()
-        && let Err(refusal) = update_path::check(disk, running)
+        && let Err(refusal) = update_path::check(disk, (system.image.slot, &system.root_hash))
     {
         // The boot loader has counted this try, and returns to the other slot after the last.
         console.line(&refusal.to_string());

@@ -35,7 +35,7 @@ fn status(healthy: bool, pid: u32, voters: Vec<String>) -> ServiceStatus {
 fn peer(network: NetworkChange, change: ProfileChange, healthy: bool) -> Option<Peer> {
     let profile = ProfileInUse { sequence: 7, change, mode: "enforce".into(), ..ProfileInUse::default() };
     let services = [("app".into(), PeerState { profile, healthy })].into();
-    Some(Peer { network: Some(Some(Progress { sequence: 7, network })), services })
+    Some(Peer { network: Some(Progress { sequence: 7, network }), services })
 }
 
 fn idle() -> Option<Peer> {
@@ -79,13 +79,12 @@ fn how_long_the_second_of_three_nodes_waits() {
     use ProfileChange as P;
     let network = |change| peer(change, P::Done, true);
     let profile = |change| peer(Done, change, true);
-    let at = |progress| Some(Peer { network: Some(progress), ..Peer::default() });
-    let (too_old, unhealthy) = (Some(Peer::default()), peer(Done, P::Done, false));
+    let at = |network| Some(Peer { network, ..Peer::default() });
+    let unhealthy = peer(Done, P::Done, false);
     let after = |limits| Some((limits, None));
     let stopped = |last| Some((0, Some(node(last))));
     for (row, (trial, others, expected)) in [
         (Trial::Network, [idle(), network(Pending)], after(0)),
-        (Trial::Network, [too_old.clone(), too_old], after(0)),
         (Trial::Network, [network(Pending), idle()], after(30)),
         (Trial::Network, [at(None), idle()], after(30)),
         (Trial::Network, [at(Some(Progress { sequence: 6, network: Reverted })), idle()], after(30)),

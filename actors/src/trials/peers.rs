@@ -86,7 +86,7 @@ pub(super) async fn poll(
     services: &[String],
 ) -> Option<BTreeMap<Ipv4Addr, Option<Peer>>> {
     let ask = async |node| {
-        let mut peer = Peer { network: peers.ask_network(node).await.reply()?, ..Peer::default() };
+        let mut peer = Peer { network: peers.ask_network(node).await.reply()?.flatten(), ..Peer::default() };
         for service in services {
             peer.services
                 .extend(peers.ask(node, service).await.reply()?.map(|state| (service.clone(), state)));

@@ -40,9 +40,8 @@ pub(super) const PAUSES: u32 = 60;
 /// Another node's reply to a poll.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Peer {
-    /// The progress of its network change. `None` means that its release has no trials, and `Some(None)` that
-    /// it has not read its settings yet.
-    pub network: Option<Option<Progress>>,
+    /// The progress of its network change. It is `None` until the peer has read its settings.
+    pub network: Option<Progress>,
     /// The state of each service that the peer was asked about and has.
     pub services: BTreeMap<String, PeerState>,
 }
@@ -164,15 +163,12 @@ impl TurnMachine {
                 Some(state) => (state.profile.sequence, state.profile.change),
                 None => return Some(ProfileChange::Done),
             },
-            None => match peer.network {
-                Some(progress) => progress.map(|Progress { sequence, network }| match network {
-                    NetworkChange::Done => (sequence, ProfileChange::Done),
-                    NetworkChange::Reverted => (sequence, ProfileChange::Reverted),
-                    NetworkChange::Stopped => (sequence, ProfileChange::Stopped),
-                    NetworkChange::Pending | NetworkChange::NextBoot => (sequence, ProfileChange::Waiting),
-                })?,
-                None => return Some(ProfileChange::Done),
-            },
+            None => peer.network.map(|Progress { sequence, network }| match network {
+                NetworkChange::Done => (sequence, ProfileChange::Done),
+                NetworkChange::Reverted => (sequence, ProfileChange::Reverted),
+                NetworkChange::Stopped => (sequence, ProfileChange::Stopped),
+                NetworkChange::Pending | NetworkChange::NextBoot => (sequence, ProfileChange::Waiting),
+            })?,
         };
         (sequence == self.sequence).then_some(change)
     }
@@ -194,8 +190,7 @@ impl TurnMachine {
                 let is_past =
                     matches!(self.progress(peer), Some(ProfileChange::Done | ProfileChange::Refused));
                 // A pending network goes first, since its trial disrupts every service of that node.
-                let changes_network =
-                    peer.network.flatten().is_some_and(|at| at.network == NetworkChange::Pending);
+                let changes_network = peer.network.is_some_and(|at| at.network == NetworkChange::Pending);
                 node < own && !is_past || changes_network && self.trial != Trial::Network
             } else if now - *self.unreachable_since.entry(node).or_insert(now)
                 < UNREACHABLE_LIMITS * self.limit
@@ -228,7 +223,7 @@ impl TurnMachine {
             return (Some(format!("the node is {}", other.doing())), None);
         }
         let loses_quorum = |(service, nodes): (&String, &Vec<Ipv4Addr>)| {
-            // A peer's reply lacks the service if the peer was not asked, or its release cannot report it. A
+            // A peer's reply lacks the service if the peer was not asked, or does not have the service. A
             // network trial then assumes that it is healthy.
             let is_healthy = |peer: &Peer| peer.services.get(service).map_or(is_network, |it| it.healthy);
             let health =
