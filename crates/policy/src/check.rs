@@ -30,8 +30,9 @@ const SECRET_VARIABLES_MAX: usize = 1024;
 pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<PolicyError>> {
     let mut raw: raw::File = deserialize(file, text)?;
     let mut report = Report::new(file, text);
+    let job = Job::check(&mut report, &raw);
     let (name, tls, https) = (raw.name.span(), raw.tls.take(), raw.https.take());
-    let mut spec = spec(&mut report, raw, sets);
+    let mut spec = spec(&mut report, raw, job, sets);
     if spec.network.is_some() && spec.namespaces.net {
         report.add(name.clone(), "[network] and `net` in [namespaces] exclude each other");
     }
@@ -47,10 +48,9 @@ pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<
     report.finish().map(|()| Policy(spec))
 }
 
-fn spec(report: &mut Report<'_>, raw: raw::File, sets: &Sets) -> Spec {
+fn spec(report: &mut Report<'_>, raw: raw::File, job: Option<Job>, sets: &Sets) -> Spec {
     let root = OwnRoot::check(report, &raw);
     let steps = StepOptions::check(report, &raw);
-    let job = Job::check(report, &raw);
     let state = State::check(report, &raw);
     let backup_programs = BackupPrograms::check(report, &raw);
     let tasks = crate::Task::check(report, &raw);
