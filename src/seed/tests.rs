@@ -236,7 +236,7 @@ fn unusable_user_data_is_reported_and_costs_nothing_else() {
         (b"#cloud-config\npassword: hunter2\n".to_vec(), "meant for cloud-init"),
         (b"[network]\nmtu = 1400\nmtuu = 1\n".to_vec(), "line 3: unknown field `mtuu`"),
         (vec![b'#'; 70_000], "larger than the limit of 65536"),
-        (vec![0x1f, 0x8b, 0x08, 0xff], "not UTF-8"),
+        (vec![0x1f, 0x8b, 0x08, 0xff], "not text in UTF-8"),
     ] {
         machine.attach("iso9660", user_data, NETWORK);
         let boot = machine.boot("");
