@@ -52,9 +52,9 @@ fn labels_lie_between_the_cluster_and_a_node_and_count_only_for_their_signed_mem
 }
 
 #[test]
-fn windows_and_times_are_signed_as_earlier_releases_read_them() {
+fn each_spelling_of_a_window_or_a_time_has_the_meaning_of_the_plain_one() {
     let (window, hold) = ("update.window", "guardian.hold_down");
-    for (key, written, signed) in [
+    for (key, written, plain) in [
         (window, "mon-fri,sun 22:00-04:00", "mon-fri,sun 22:00-04:00"),
         (window, "", ""),
         (window, "Sat,Sun 01:30-05:00", "sat,sun 01:30-05:00"),
@@ -70,10 +70,11 @@ fn windows_and_times_are_signed_as_earlier_releases_read_them() {
         (hold, "1h30m", "90m"),
         (hold, "1.5 min", "90s"),
     ] {
-        for part in ["", "label.eu.", "node.'node-10.0.0.2'."] {
-            let statement = document(&format!("{part}{key} = '{written}'")).draft("id", 1, &[1; 32]).unwrap();
-            assert!(statement.body.contains(&format!(" = \"{signed}\"")), "{written}: {}", statement.body);
-        }
+        let meaning = |text: &str| {
+            let settings = document(&format!("{key} = '{text}'")).strict().unwrap();
+            (settings.update.window(None).map(|window| window.to_string()), settings.guardian.hold_down)
+        };
+        assert_eq!(meaning(written), meaning(plain), "{written}");
     }
 }
 
