@@ -36,11 +36,6 @@ pub fn stored_credential(value: &[u8]) -> Zeroizing<String> {
     stored
 }
 
-/// Returns whether release 0.5 would take this stored text for another value.
-pub fn is_encoded_credential(stored: &str) -> bool {
-    stored.starts_with(ENCODED)
-}
-
 pub(crate) fn value_of(stored: &str) -> Zeroizing<Vec<u8>> {
     let decoded = stored.strip_prefix(ENCODED).and_then(|digits| STANDARD.decode(digits).ok());
     Zeroizing::new(decoded.unwrap_or_else(|| stored.into()))

@@ -76,14 +76,13 @@ fn no_file_of_settings_shows_sets_or_removes_a_declaration() {
     for scope in [Scope::Cluster, Scope::Node("node-10.0.0.1".into())] {
         let applied = Document::parse_part("update.channel = 'beta'", &stored, &scope).unwrap();
         assert_eq!(applied.declarations(), Ok([("shop".to_owned(), declaration.clone())].into()));
-        assert!(!applied.forgets_declarations(&stored));
+        assert!(applied.draft("id", 1, &[1; 32]).unwrap().body.contains(TABLE));
     }
     let refused = Document::parse(&stored.to_string(), &stored).unwrap_err();
     assert!(refused.to_string().contains("orama service add"), "{refused}");
     assert!(Document::default().with_declaration("../a", Some(declaration)).is_err());
-    // Release 0.5 writes the whole settings from a file, without this table.
-    assert!(Document::default().forgets_declarations(&stored));
-    assert!(!stored.without_service("shop").unwrap().forgets_declarations(&stored));
+    let emptied = stored.without_service("shop").unwrap().draft("id", 1, &[1; 32]).unwrap();
+    assert!(emptied.body.contains(TABLE), "the previous release's gateway needs the empty table");
 }
 
 #[test]

@@ -166,8 +166,8 @@ impl Document {
         declarations::read(&self.public)
     }
 
-    /// Sets one declaration, or removes it. The table stays even if it is empty, which tells a removal from what
-    /// [`Self::forgets_declarations`] finds.
+    /// Sets one declaration, or removes it. The table stays even if it is empty, since the previous release's
+    /// gateway refuses settings that have lost it.
     pub fn with_declaration(
         &self,
         name: &str,
@@ -265,12 +265,6 @@ impl Document {
             }
         }
         self
-    }
-
-    /// Whether these settings were written by a CLI that does not know the declarations that `current` has.
-    pub fn forgets_declarations(&self, current: &Self) -> bool {
-        !self.public.contains_key(declarations::TABLE)
-            && current.declarations().is_ok_and(|it| !it.is_empty())
     }
 
     /// `[services.NAME]` of one part, without the layers below it.
