@@ -1,42 +1,29 @@
-//! Which dynamic loader and libraries does a binary need? Decides which of them the service sees.
+//! Finds the dynamic loader and the libraries that a binary needs, which decides which of them its service
+//! sees. It reads only small parts of the file, since the agent does so at each start of a service.
 
-use std::ffi::{CStr, OsStr};
+use std::ffi::OsStr;
 use std::fs::File;
-use std::io;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use object::elf::{
+    DT_NEEDED, DT_RPATH, DT_RUNPATH, DT_STRTAB, DynamicTag, EM_X86_64, FileHeader64, PT_DYNAMIC, PT_INTERP,
+    PT_LOAD, ProgramHeader64,
+};
+use object::read::elf::{Dyn as _, FileHeader as _, ProgramHeader as _};
+use object::{LittleEndian as LE, ReadCache, ReadRef as _};
 
 use crate::error::PrepareError;
 
-const EM_X86_64: u16 = 62;
-const PT_LOAD: u32 = 1;
-const PT_DYNAMIC: u32 = 2;
-const PT_INTERP: u32 = 3;
-const DT_NEEDED: u64 = 1;
-const DT_STRTAB: u64 = 5;
-const DT_RPATH: u64 = 15;
-const DT_RUNPATH: u64 = 29;
-/// Longest table that is read, bytes: 4096 entries of a dynamic section.
-const TABLE_LIMIT_BYTES: u64 = 64 << 10;
-/// Program headers are 56 bytes each in 64-bit ELF.
-const PROGRAM_HEADER: usize = 56;
+/// The largest dynamic segment that is read: 4096 entries.
+const DYNAMIC_BYTES_MAX: u64 = 64 << 10;
 /// More program headers than any linker makes.
-const MAX_PROGRAM_HEADERS: usize = 64;
+const SEGMENTS_MAX: u32 = 64;
 
-/// A program header.
-struct Segment {
-    kind: u32,
-    offset: u64,
-    address: u64,
-    bytes: u64,
-}
+type Segment = ProgramHeader64<LE>;
 
-fn word(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
-}
-
-/// The dynamic loader that the binary names; `None` for a static one.
+/// Returns the dynamic loader that the binary names, or `None` for a static one.
 pub(crate) fn loader(path: &Path) -> Result<Option<PathBuf>, PrepareError> {
     let read = |source| PrepareError::Binary { path: path.to_owned(), source };
     let unfit = |what| PrepareError::UnfitBinary { path: path.to_owned(), what };
@@ -48,85 +35,67 @@ pub(crate) fn loader(path: &Path) -> Result<Option<PathBuf>, PrepareError> {
     if metadata.mode() & 0o001 == 0 {
         return Err(unfit("cannot be executed by its service user (mode bit o+x)"));
     }
-    let Some(segment) = segments(&file, path)?.into_iter().find(|segment| segment.kind == PT_INTERP) else {
+    let file = ReadCache::new(file);
+    let Some(segment) = segments(&file).map_err(unfit)?.iter().find(|it| it.p_type(LE) == PT_INTERP) else {
         return Ok(None);
     };
-    if !(2..=libc::PATH_MAX as u64).contains(&segment.bytes) {
-        return Err(unfit("names an invalid interpreter"));
-    }
-    let mut name = vec![0; segment.bytes as usize];
-    file.read_exact_at(&mut name, segment.offset).map_err(read)?;
-    // With its final zero.
-    name.pop();
-    Ok(Some(PathBuf::from(OsStr::from_bytes(&name))))
+    let name = interpreter(segment, &file).ok_or_else(|| unfit("names an invalid interpreter"))?;
+    Ok(Some(OsStr::from_bytes(name).into()))
 }
 
-fn segments(file: &File, path: &Path) -> Result<Vec<Segment>, PrepareError> {
-    let read = |source| PrepareError::Binary { path: path.to_owned(), source };
-    let unfit = |what| PrepareError::UnfitBinary { path: path.to_owned(), what };
-    let mut header = [0; 64];
-    match file.read_exact_at(&mut header, 0) {
-        Ok(()) => {}
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-            return Err(unfit("is too short for ELF"));
-        }
-        Err(error) => return Err(read(error)),
+fn interpreter<'a>(segment: &Segment, file: &'a ReadCache<File>) -> Option<&'a [u8]> {
+    if !(2..=libc::PATH_MAX as u64).contains(&segment.p_filesz(LE)) {
+        return None;
     }
-    if header[..6] != [0x7f, b'E', b'L', b'F', 2, 1] {
-        return Err(unfit("is not a 64-bit ELF program"));
-    }
-    if u16::from_le_bytes([header[18], header[19]]) != EM_X86_64 {
-        return Err(unfit("is not an x86-64 program"));
-    }
-    let size = usize::from(u16::from_le_bytes([header[54], header[55]]));
-    let count = usize::from(u16::from_le_bytes([header[56], header[57]]));
-    if size != PROGRAM_HEADER || count > MAX_PROGRAM_HEADERS {
-        return Err(unfit("has an invalid program header table"));
-    }
-    let mut table = vec![0; size * count];
-    file.read_exact_at(&mut table, word(&header, 32)).map_err(read)?;
-    let segment = |entry: &[u8]| Segment {
-        kind: word(entry, 0) as u32,
-        offset: word(entry, 8),
-        address: word(entry, 16),
-        bytes: word(entry, 32),
-    };
-    Ok(table.chunks(size).map(segment).collect())
+    segment.interpreter(LE, file).ok()?
 }
 
-/// The libraries that a dynamic x86-64 file needs, and the folders of its run path. `None` for any other file.
+/// The error completes "the binary ...".
+fn segments(file: &ReadCache<File>) -> Result<&[Segment], &'static str> {
+    let header = FileHeader64::<LE>::parse(file).map_err(|_| "is not a 64-bit ELF program")?;
+    if !header.is_little_endian() || header.e_machine(LE) != EM_X86_64 {
+        return Err("is not an x86-64 program");
+    }
+    let invalid = "has an invalid program header table";
+    if !header.phnum(LE, file).is_ok_and(|count| count <= SEGMENTS_MAX) {
+        return Err(invalid);
+    }
+    header.program_headers(LE, file).map_err(|_| invalid)
+}
+
+/// Returns the libraries that a dynamic x86-64 file needs, and the folders of its run path. Returns `None` for
+/// any other file.
 pub(crate) fn dependencies(path: &Path) -> Option<(Vec<String>, Vec<PathBuf>)> {
     // Opening a FIFO would block.
-    let file = path.is_file().then(|| File::open(path))?.ok()?;
-    let read = |at: u64, length: u64| -> Option<Vec<u8>> {
-        let mut bytes = vec![0; length.min(TABLE_LIMIT_BYTES) as usize];
-        let length = file.read_at(&mut bytes, at).ok()?;
-        bytes.truncate(length);
-        Some(bytes)
-    };
-    let segments = segments(&file, path).ok()?;
-    let dynamic = segments.iter().find(|segment| segment.kind == PT_DYNAMIC)?;
-    let dynamic = read(dynamic.offset, dynamic.bytes)?;
-    let values = |tag: u64| -> Vec<u64> {
-        let entries = dynamic.as_chunks::<16>().0.iter();
-        entries.filter(|&entry| word(entry, 0) == tag).map(|entry| word(entry, 8)).collect()
-    };
-    let address = values(DT_STRTAB).pop()?;
-    let strings = segments.iter().filter(|segment| segment.kind == PT_LOAD).find_map(|segment| {
-        let within = address.checked_sub(segment.address).filter(|within| *within < segment.bytes)?;
-        within.checked_add(segment.offset)
-    })?;
-    let text = |at: u64| -> Option<String> {
-        let bytes = read(strings.checked_add(at)?, libc::PATH_MAX as u64)?;
-        Some(CStr::from_bytes_until_nul(&bytes).ok()?.to_str().ok()?.to_owned())
+    if !path.is_file() {
+        return None;
+    }
+    let file = &ReadCache::new(File::open(path).ok()?);
+    let segments = segments(file).ok()?;
+    let is_dynamic = |it: &&Segment| it.p_type(LE) == PT_DYNAMIC && it.p_filesz(LE) <= DYNAMIC_BYTES_MAX;
+    let entries = segments.iter().find(is_dynamic)?.dynamic(LE, file).ok()??;
+    let values = |tag: DynamicTag| entries.iter().filter(move |it| it.tag(LE) == tag).map(|it| it.val(LE));
+
+    let strings = file_offset(segments, values(DT_STRTAB).next_back()?)?;
+    let text = |at: u64| {
+        let bytes = file.read_bytes_at_until(strings.checked_add(at)?..file.len().ok()?, 0).ok()?;
+        str::from_utf8(bytes).ok().map(str::to_owned)
     };
     let origin = path.parent()?.to_str()?;
     let mut folders = Vec::new();
-    for list in [values(DT_RPATH), values(DT_RUNPATH)].concat().into_iter().filter_map(text) {
+    for list in values(DT_RPATH).chain(values(DT_RUNPATH)).filter_map(text) {
         let list = list.replace("${ORIGIN}", origin).replace("$ORIGIN", origin);
         folders.extend(list.split(':').map(PathBuf::from));
     }
-    Some((values(DT_NEEDED).into_iter().filter_map(text).collect(), folders))
+    Some((values(DT_NEEDED).filter_map(text).collect(), folders))
+}
+
+/// Returns where in the file the byte is that is loaded at `address`.
+fn file_offset(segments: &[Segment], address: u64) -> Option<u64> {
+    segments.iter().filter(|segment| segment.p_type(LE) == PT_LOAD).find_map(|segment| {
+        let within = address.checked_sub(segment.p_vaddr(LE)).filter(|it| *it < segment.p_filesz(LE))?;
+        within.checked_add(segment.p_offset(LE))
+    })
 }
 
 #[cfg(test)]
