@@ -44,9 +44,12 @@ pub struct Machine {
     /// End after the first boot.
     #[arg(long)]
     no_reboot: bool,
+    /// A folder with the `orama-dev` of other releases, each named after the root hash of an image that it boots.
+    #[arg(long)]
+    agents: Option<PathBuf>,
 }
 
-/// What the machine hands to the node's first process.
+/// What the machine hands to the node's first process, which may be the previous release's.
 #[derive(clap::Args)]
 pub struct Boot {
     /// Any folder, over which the new root is mounted.
@@ -80,10 +83,9 @@ impl Machine {
         let mut devices = Devices::attach(&self.disk)?;
         let entry = loader::choose(&devices.boot_disk())?;
         devices.attach_root(&self.disk, entry.slot)?;
-        let (folder, program) = (self.disk.with_file_name(""), std::env::current_exe()?);
+        let folder = self.disk.with_file_name("");
         let cgroup = Cgroup::create(&folder)?;
-        let mut init = Command::new(&program);
-        init.args((program == cli).then_some("dev"));
+        let mut init = self.agent(&entry.root_hash, cli)?;
         init.env_clear().stdin(Stdio::null()).args(["boot", "--command-line", &entry.command_line]);
         init.arg("--folder").arg(folder).arg("--cgroup").arg(cgroup.path());
         init.args(devices.paths().flat_map(|path| [Path::new("--device"), path]));
@@ -111,6 +113,19 @@ impl Machine {
         self.unplug();
         devices.detach()?;
         Ok(again)
+    }
+
+    /// The program that stands in for the agent of this image: the one in `--agents`, or else this one.
+    fn agent(&self, root_hash: &str, cli: &Path) -> Result<Command, Failure> {
+        if let Some(folder) = &self.agents
+            && folder.join(root_hash).exists()
+        {
+            return Ok(Command::new(folder.join(root_hash)));
+        }
+        let program = std::env::current_exe()?;
+        let mut command = Command::new(&program);
+        command.args((program == cli).then_some("dev"));
+        Ok(command)
     }
 
     /// Starts the command as PID 1, with a network card that leads to the bridge.

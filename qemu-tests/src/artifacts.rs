@@ -12,6 +12,8 @@ pub const VARIABLE: &str = "ORAMA_TEST_IMAGES";
 #[derive(Clone, Debug)]
 pub struct Artifacts {
     folder: PathBuf,
+    /// The folder of the host-side programs.
+    programs: PathBuf,
 }
 
 /// Which disk image. Only [`Image::Shipped`] has the programs of a release unless `--full` builds them.
@@ -51,6 +53,8 @@ pub enum Image {
     Next,
     /// What comes after that: its agent cannot read its configuration, and ends.
     Broken,
+    /// A good release after [`Image::Next`], for a node on which that one has failed.
+    Fixed,
     /// The small one with services that do what no service should.
     Abuse,
     /// No services, drivers for real servers, and signed for Secure Boot.
@@ -63,6 +67,8 @@ pub enum Image {
     LargeSectors,
     /// The small one with the programs and profiles of the previous release.
     Previous,
+    /// The same as an update for [`Image::Oldest`]: a higher version, and no static address.
+    PreviousUpdate,
     /// Guardian, gateway and registry. As the published image, it names no owner, gateway or update server.
     Generic,
     /// What comes after that.
@@ -71,10 +77,8 @@ pub enum Image {
     Oldest,
     /// As in the archive: the workspace's version, every service, and no owner, gateway or update server.
     Published,
-    /// Guardian, gateway, registry and rqlite of the previous release, without a host and with longer Raft timeouts.
+    /// Guardian, gateway, registry and rqlite of the previous release, without a host. [`Image::DatabaseNext`] updates it.
     PreviousCluster,
-    /// What comes after that: the same services of today's release, as they ship.
-    UpgradedCluster,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -92,7 +96,7 @@ pub enum ArtifactsError {
 }
 
 impl Image {
-    pub const ALL: [Image; 29] = [
+    pub const ALL: [Image; 30] = [
         Image::Node,
         Image::Twins,
         Image::Small,
@@ -110,18 +114,19 @@ impl Image {
         Image::BadPolicy,
         Image::Next,
         Image::Broken,
+        Image::Fixed,
         Image::Abuse,
         Image::Metal,
         Image::UnsignedNext,
         Image::SignedNext,
         Image::LargeSectors,
         Image::Previous,
+        Image::PreviousUpdate,
         Image::Generic,
         Image::GenericNext,
         Image::Oldest,
         Image::Published,
         Image::PreviousCluster,
-        Image::UpgradedCluster,
     ];
 
     /// What a machine needs to run it, MiB.
@@ -139,9 +144,11 @@ impl Image {
             | Image::Keeper
             | Image::BadPolicy
             | Image::Previous
+            | Image::PreviousUpdate
             | Image::Oldest
             | Image::Next
-            | Image::Broken => 320,
+            | Image::Broken
+            | Image::Fixed => 320,
             Image::Cluster
             | Image::ClusterNext
             | Image::Database
@@ -151,7 +158,6 @@ impl Image {
             | Image::Generic
             | Image::GenericNext
             | Image::PreviousCluster
-            | Image::UpgradedCluster
             | Image::Abuse
             | Image::Metal
             | Image::UnsignedNext
@@ -163,13 +169,18 @@ impl Image {
 
 impl Artifacts {
     pub fn at(folder: &Path) -> Self {
-        Self { folder: folder.to_owned() }
+        Self { folder: folder.to_owned(), programs: folder.join("bin") }
+    }
+
+    /// The same folder, with the host-side programs of the earlier release that this image has.
+    pub fn with_programs_of(&self, image: Image) -> Self {
+        Self { folder: self.folder.clone(), programs: self.image_path(image).with_extension("bin") }
     }
 
     /// The folder that the environment names.
     pub fn from_environment() -> Result<Self, ArtifactsError> {
         let folder = std::env::var_os(VARIABLE).ok_or(ArtifactsError::Unset)?;
-        let artifacts = Self { folder: folder.into() };
+        let artifacts = Self::at(Path::new(&folder));
         artifacts.existing(artifacts.folder.clone())?;
         Ok(artifacts)
     }
@@ -198,24 +209,25 @@ impl Artifacts {
             Image::BadPolicy => "bad-policy.img",
             Image::Next => "next.img",
             Image::Broken => "broken.img",
+            Image::Fixed => "fixed.img",
             Image::Abuse => "abuse.img",
             Image::Metal => "metal.img",
             Image::UnsignedNext => "unsigned-next.img",
             Image::SignedNext => "signed-next.img",
             Image::LargeSectors => "large-sectors.img",
             Image::Previous => "previous.img",
+            Image::PreviousUpdate => "previous-update.img",
             Image::Oldest => "oldest.img",
             Image::Published => "published.img",
             Image::Generic => "generic.img",
             Image::GenericNext => "generic-next.img",
             Image::PreviousCluster => "previous-cluster.img",
-            Image::UpgradedCluster => "upgraded-cluster.img",
         })
     }
 
-    /// Where the CLI of an earlier release is, or goes: beside the image of that release.
-    pub fn cli_path(&self, image: Image) -> PathBuf {
-        self.image_path(image).with_extension("cli")
+    /// The folder for `orama-dev machine --agents`, so that a process node of the previous release runs that release's agent.
+    pub fn agents_folder(&self) -> PathBuf {
+        self.folder.join("agents")
     }
 
     /// The folder of what the image was made of, from which a release can be made.
@@ -229,7 +241,7 @@ impl Artifacts {
 
     /// Where a host-side program is, or goes: `orama`, `orama-gateway`, `vault-guardian`.
     pub fn program_path(&self, name: &str) -> PathBuf {
-        self.folder.join("bin").join(name)
+        self.programs.join(name)
     }
 
     pub fn program(&self, name: &str) -> Result<PathBuf, ArtifactsError> {

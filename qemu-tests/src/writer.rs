@@ -63,6 +63,11 @@ impl Writer {
         });
     }
 
+    /// The items that have been acknowledged so far, for a scenario that reads them all with one query.
+    pub fn acknowledged(&self) -> Vec<u64> {
+        lock(&self.tally).acknowledged.clone()
+    }
+
     /// Stops the client, and reads back every acknowledged write.
     #[track_caller]
     pub fn finish(self, owned: &OwnedCluster) {

@@ -43,6 +43,7 @@ const NO_INTERNET: &str = "\n[time]\nservers = []\n";
 /// Versions of test images, which scenarios name. They are unrelated to the releases of OramaOS. Only the published
 /// image, which users see, has the workspace's version.
 const FIRST: &str = "0.1.0";
+const PREVIOUS_UPDATE: &str = "0.1.1";
 const NEXT: &str = "0.2.0";
 const BROKEN: &str = "0.3.0";
 const FIXED: &str = "0.3.0";
@@ -74,10 +75,6 @@ const STORE_PROFILE: &str = include_str!("images/store.toml");
 /// Where the gateway's configuration begins in its profile, and what spares a rolling update ten minutes for each wave.
 const GATEWAY_FILE: &str = "text = '''\n";
 const NO_WAVE_PAUSE: &str = "[updates]\nwave_pause_minutes = 0\n";
-
-/// The Raft lease of release 0.5 is 500 ms, and several emulated machines on two processors hang for longer than that.
-const PATIENT_RAFT: &str =
-    r#""-raft-timeout", "4s", "-raft-election-timeout", "4s", "-raft-leader-lease-timeout", "4s", "#;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ImagesError {
@@ -150,7 +147,7 @@ pub fn services(
 }
 
 /// Builds these images in the folder that `ORAMA_TEST_IMAGES` names. With `optimised` they have the programs and the kernel of a
-/// release. The first image of `secure_boot` keeps Debian's, as a server would, and updates to ours.
+/// release. The first image of `secure_boot` keeps Debian's, as a server would, and updates to ours; so does the oldest release.
 pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Result<(), ImagesError> {
     if wanted.is_empty() {
         return Ok(());
@@ -164,23 +161,19 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Res
     let debug = compiled(Purpose::Test)?;
     let is_release = |kind: &Kind| match kind {
         Kind::Shipped => true,
-        Kind::Abuse | Kind::Previous | Kind::PreviousCluster | Kind::Oldest => false,
-        _ => optimised,
+        Kind::Abuse => false,
+        _ => optimised && previous::commit_of(*kind).is_none(),
     };
     let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
     for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind)) {
         let mut options = options(workspace, &artifacts, kind)?;
-        if optimised && !matches!(kind, Kind::Metal | Kind::Previous | Kind::PreviousCluster | Kind::Oldest) {
+        if optimised && !matches!(kind, Kind::Metal | Kind::Oldest) {
             use_own_kernel(workspace, &mut options)?;
         }
         let image = if let Some(previous) = Previous::export(workspace, kind)? {
             previous.compile(workspace)?;
-            let parts = Parts::prepare(&options)?;
-            // The other programs on the hosts around a node of an earlier release are today's.
-            if let Some(cli) = parts.host_programs().iter().find(|program| program.ends_with("orama")) {
-                place(cli, &artifacts.cli_path(kind))?;
-            }
-            build(&artifacts, kind, &options, &parts)?
+            previous.reuse_services(workspace, &image::programs_of(&options)?)?;
+            build_earlier(&artifacts.with_programs_of(kind), kind, &options)?
         } else {
             build(
                 &artifacts,
@@ -235,6 +228,13 @@ fn build(
     Ok(image)
 }
 
+/// Builds an image of an earlier release, which a process node boots with that release's `orama-dev`.
+fn build_earlier(artifacts: &Artifacts, kind: Kind, options: &ImageOptions) -> Result<Image, ImagesError> {
+    let image = build(artifacts, kind, options, &programs(artifacts, options)?)?;
+    place(&artifacts.program_path("orama-dev"), &artifacts.agents_folder().join(&image.root_hash))?;
+    Ok(image)
+}
+
 /// QEMU starts a kernel that need not unpack itself two seconds sooner, for every boot of every scenario. One that is not
 /// packed with zstd gets no such copy.
 fn unpack_kernel(path: &Path) -> Result<(), ImagesError> {
@@ -265,19 +265,18 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         Kind::Keeper => Some(&KEEPER[..]),
         Kind::Metal | Kind::UnsignedNext | Kind::SignedNext | Kind::LargeSectors => Some(&[][..]),
         Kind::Cluster | Kind::ClusterNext => Some(&CLUSTER[..]),
-        Kind::Database
-        | Kind::DatabaseNext
-        | Kind::Chaos
-        | Kind::ChaosNext
-        | Kind::PreviousCluster
-        | Kind::UpgradedCluster => Some(&DATABASE[..]),
+        Kind::Database | Kind::DatabaseNext | Kind::Chaos | Kind::ChaosNext | Kind::PreviousCluster => {
+            Some(&DATABASE[..])
+        }
         Kind::Small
         | Kind::Previous
+        | Kind::PreviousUpdate
         | Kind::Oldest
         | Kind::Shipped
         | Kind::BadPolicy
         | Kind::Next
         | Kind::Broken
+        | Kind::Fixed
         | Kind::Abuse => Some(&SMALL[..]),
     };
     copy_profiles(&from, &policies, services)?;
@@ -293,10 +292,6 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             edit(&policies.join("gateway.toml"), GATEWAY_FILE, NO_WAVE_PAUSE)?;
             write(&policies.join("store.toml"), STORE_PROFILE)?;
         }
-        Kind::PreviousCluster => {
-            edit(&policies.join("registry.toml"), "arguments = [", PATIENT_RAFT)?;
-            edit(&policies.join("rqlite.toml"), "arguments = [", PATIENT_RAFT)?;
-        }
         Kind::BadPolicy => write(&policies.join("rqlite.toml"), BROKEN_POLICY)?,
         Kind::Abuse => copy_folder(&workspace.root.join("qemu-tests/abusers"), &policies)?,
         Kind::Node
@@ -309,10 +304,12 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::WholeFixed
         | Kind::Next
         | Kind::Broken
+        | Kind::Fixed
         | Kind::LargeSectors
         | Kind::Metal
         | Kind::Previous
-        | Kind::UpgradedCluster
+        | Kind::PreviousUpdate
+        | Kind::PreviousCluster
         | Kind::Oldest
         | Kind::UnsignedNext
         | Kind::SignedNext => {}
@@ -321,9 +318,14 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
     let parts: &[&str] = match kind {
         Kind::Generic | Kind::GenericNext | Kind::Published => &[],
         Kind::Previous | Kind::Oldest => &[AGENT_TOML, TEST_OWNER, STATIC_ADDRESS],
-        Kind::Small | Kind::Shipped | Kind::Keeper | Kind::Metal | Kind::UnsignedNext | Kind::SignedNext => {
-            &[AGENT_TOML, TEST_OWNER]
-        }
+        Kind::Small
+        | Kind::Fixed
+        | Kind::PreviousUpdate
+        | Kind::Shipped
+        | Kind::Keeper
+        | Kind::Metal
+        | Kind::UnsignedNext
+        | Kind::SignedNext => &[AGENT_TOML, TEST_OWNER],
         Kind::BadPolicy => &[AGENT_TOML, TEST_OWNER, SHORT_TRIAL],
         Kind::Cluster
         | Kind::ClusterNext
@@ -332,7 +334,6 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
         | Kind::Chaos
         | Kind::ChaosNext
         | Kind::PreviousCluster
-        | Kind::UpgradedCluster
         | Kind::Whole
         | Kind::WholeNext
         | Kind::WholeFixed => &[TEST_OWNER],
@@ -361,9 +362,9 @@ fn options(workspace: &Workspace, artifacts: &Artifacts, kind: Kind) -> Result<I
             | Kind::ChaosNext
             | Kind::GenericNext
             | Kind::WholeNext
-            | Kind::UnsignedNext
-            | Kind::UpgradedCluster => NEXT.into(),
-            Kind::WholeFixed => FIXED.into(),
+            | Kind::UnsignedNext => NEXT.into(),
+            Kind::PreviousUpdate => PREVIOUS_UPDATE.into(),
+            Kind::Fixed | Kind::WholeFixed => FIXED.into(),
             Kind::Broken => BROKEN.into(),
             Kind::SignedNext => SIGNED_NEXT.into(),
             Kind::BadPolicy => UNWELL.into(),

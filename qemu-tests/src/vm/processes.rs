@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use nix::errno::Errno;
@@ -31,10 +31,12 @@ impl Machine {
         let (Uplink::Segment(Port { interface, mac, .. }), false) = (&self.uplink, unusual) else {
             return Err(MachineError::NeedsQemu);
         };
-        let mut command = self.network.command(Artifacts::from_environment()?.program("orama-dev")?);
+        let artifacts = Artifacts::from_environment()?;
+        let mut command = self.network.command(artifacts.program("orama-dev")?);
         command
             .args(["machine", "--bridge", BRIDGE, "--port", interface, "--mac", mac, "--disk"])
             .arg(self.disk());
+        command.arg("--agents").arg(artifacts.agents_folder());
         command.args((!self.reboots).then_some("--no-reboot"));
         Ok(command)
     }
@@ -63,6 +65,14 @@ impl Inside {
     pub fn network(&self) -> Result<Namespace, MachineError> {
         self.check()?;
         Namespace::at(&self.0.join("proc/1/ns/net")).map_err(MachineError::Inside)
+    }
+
+    /// Whether this file is the program of its PID 1.
+    pub fn runs(&self, program: &Path) -> Result<bool, MachineError> {
+        self.check()?;
+        let running = self.0.join("proc/1/exe").metadata().map_err(MachineError::Inside)?;
+        let expected = program.metadata().map_err(MachineError::Inside)?;
+        Ok(running.dev() == expected.dev() && running.ino() == expected.ino())
     }
 
     /// Stops all of its processes, or lets them go on.
@@ -138,8 +148,7 @@ impl Inside {
 
     /// For the first moments of a boot the link leads to the host's root, where nothing may be touched.
     fn check(&self) -> Result<(), MachineError> {
-        let device =
-            |path: &std::path::Path| path.metadata().map(|found| found.dev()).map_err(|_| MachineError::Off);
+        let device = |path: &Path| path.metadata().map(|found| found.dev()).map_err(|_| MachineError::Off);
         if device(&self.0)? == device("/".as_ref())? { Err(MachineError::Off) } else { Ok(()) }
     }
 }

@@ -19,6 +19,7 @@ use crate::examples::kit::{self, NODE};
 const POSTGRES: &str = "postgresql-15,bash,dash,coreutils";
 const DJANGO: &str =
     "python3-django,python3-psycopg2,python3-gunicorn,python3-numpy,python3-pil,python3-botocore";
+pub const PASSWORD: &str = "a pass'word";
 const ACCOUNTS: &str = "root:x:0:0:root:/root:/bin/sh\n";
 
 #[test]
@@ -27,7 +28,6 @@ fn django_and_postgres_are_deployed_and_keep_their_rows() {
     let published = artifacts.image(Image::Published).or_fail();
     let mut owned = OwnedCluster::prepare(&artifacts, "deploy-django", Image::Published, 1).or_fail();
     let folder = owned.fleet.folder().to_owned();
-    kit::link_packages("bookworm", POSTGRES, &folder.join("db"));
     kit::link_packages("bookworm", DJANGO, &folder.join("shop"));
     // pip compiles what it installs.
     let libraries =
@@ -38,10 +38,8 @@ fn django_and_postgres_are_deployed_and_keep_their_rows() {
     kit::boot_with_room(&mut owned, &published, &SHIPPED, 1, 3);
     let _server = Publisher::start(owned.fleet.network(), &artifacts, &folder).or_fail();
     let registry = kit::healthy(&owned, NODE, &[]).services["registry"].pid;
-    fs::write(folder.join("secret"), "a pass'word").or_fail();
 
-    save_postgres(&owned);
-    deploy_first(&owned, "db", "secret_environment.POSTGRES_PASSWORD = '${credential.password}'", "[]");
+    deploy_postgres(&owned);
     save_django(&owned, "one");
     let more = "after = ['db']\nsecret_environment.DATABASE_PASSWORD = '${credential.password}'";
     deploy_first(&owned, "shop", more, "['db']");
@@ -86,7 +84,9 @@ fn save(owned: &OwnedCluster, name: &str, config: &Value, top: Layer) {
     fs::write(folder.join(format!("{name}.tar")), archive(config, &layers)).or_fail();
 }
 
-fn save_postgres(owned: &OwnedCluster) {
+/// Deploys PostgreSQL as the service `db`, with the table `items`. The files of its packages stay in the folder `db`.
+pub fn deploy_postgres(owned: &OwnedCluster) {
+    kit::link_packages("bookworm", POSTGRES, &owned.fleet.folder().join("db"));
     let config = json!({
         "Entrypoint": ["entry.sh"], "Cmd": ["postgres", "-c", "listen_addresses=*"], "StopSignal": "SIGINT",
         "Env": ["PATH=/usr/local/bin:/usr/lib/postgresql/15/bin:/usr/bin:/bin", "PGDATA=/var/lib/postgresql/data"],
@@ -98,6 +98,7 @@ fn save_postgres(owned: &OwnedCluster) {
         .folder("run/postgresql")
         .folder("var/lib/postgresql/data");
     save(owned, "db", &config, top);
+    deploy_first(owned, "db", "secret_environment.POSTGRES_PASSWORD = '${credential.password}'", "[]");
 }
 
 fn save_django(owned: &OwnedCluster, version: &str) {
@@ -119,6 +120,7 @@ fn deploy_first(owned: &OwnedCluster, name: &str, more: &str, reach: &str) {
     // An emulated machine takes minutes for `initdb`.
     let text = text.replace("readiness = { ", "readiness = { timeout_seconds = 600, ");
     fs::write(&profile, format!("{more}\n{text}")).or_fail();
+    fs::write(&secret, PASSWORD).or_fail();
     change(owned, &["credential", name, "password", "--file", &secret]);
     let answer = owned.with_wallet(&deploy).or_fail();
     owned.told(&format!("{name}: {answer}"));

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use orama_protocol::update::FailedBoot;
 use qemu_tests::artifacts::{Artifacts, Image};
 use qemu_tests::outcome::OrFail;
 use qemu_tests::publisher::Publisher;
@@ -15,62 +16,76 @@ const UPDATE_LIMIT: Duration = Duration::from_secs(600);
 
 #[test]
 fn the_previous_release_rolls_back_from_a_failed_trial_and_is_upgraded_with_its_data() {
-    upgrade("upgrade", Image::Previous);
+    let artifacts = Artifacts::from_environment().or_fail();
+    let scenario = &mut Scenario::prepare("upgrade", Image::Previous).or_fail();
+    let publisher = Publisher::start(scenario.network(), &artifacts, scenario.cluster.folder()).or_fail();
+    let node = &enroll(scenario);
+    add_note(scenario, node, "first");
+
+    publisher.publish(Image::BadPolicy).or_fail();
+    reboots_into(scenario, node, "0.4.0");
+    for _ in 0..3 {
+        let told = scenario.machine.wait_for("orama: rebooting: image", UPDATE_LIMIT).or_fail();
+        assert!(told.contains("is on trial and unhealthy") && told.contains("rqlite not healthy"), "{told}");
+    }
+    let boots = rolls_back_from(scenario, node, "0.4.0");
+    assert_eq!(boots[2].phase.as_str(), "running");
+    assert_eq!(notes(scenario, node), ["first"]);
+    add_note(scenario, node, "rolled back");
+
+    withdraw_releases(scenario);
+    // The good release comes as a difference from the running one.
+    publisher.publish(Image::Previous).or_fail();
+    publisher.publish(Image::Next).or_fail();
+    updates_to(scenario, node, "0.2.0", "b");
+    add_note(scenario, node, "upgraded");
+    assert_eq!(notes(scenario, node), ["first", "rolled back", "upgraded"]);
 }
 
-/// Returns the console of the failed trials.
-pub fn upgrade(name: &str, release: Image) -> Vec<String> {
-    let artifacts = Artifacts::from_environment().or_fail();
-    let mut scenario = Scenario::prepare(name, release).or_fail();
-    let publisher = Publisher::start(scenario.network(), &artifacts, scenario.cluster.folder()).or_fail();
+/// Boots and enrolls the node, and creates the table of its notes.
+pub fn enroll(scenario: &mut Scenario) -> Enrolled {
     // The firmware's boot loader counts the tries.
     scenario.machine.start_from(Start::Firmware);
     scenario.machine.power_on().or_fail();
     scenario.wait_enrollment_mode().or_fail();
     let node = scenario.enroll().or_fail();
-    runs(&scenario, &node, "0.1.0", "a");
-    execute(&scenario, &node, "CREATE TABLE kept (note TEXT)");
-    execute(&scenario, &node, "INSERT INTO kept VALUES ('first'), ('second')");
+    runs(scenario, &node, "0.1.0", "a");
+    execute(scenario, &node, "CREATE TABLE kept (note TEXT)");
+    node
+}
 
-    publisher.publish(Image::BadPolicy).or_fail();
-    let before = scenario.machine.console().position();
-    rolls_back(&mut scenario, &node);
-    let trials = scenario.machine.console().lines_from(before).or_fail();
-    assert_eq!(notes(&scenario, &node), ["first", "second"]);
-    execute(&scenario, &node, "INSERT INTO kept VALUES ('rolled back')");
-
-    // The failed release is withdrawn, as the good one has a lower version. That one comes as a difference.
-    std::fs::remove_dir_all(scenario.cluster.folder().join("releases")).or_fail();
-    publisher.publish(release).or_fail();
-    publisher.publish(Image::Next).or_fail();
+/// The node fetches the newest release, and the gateway reboots it.
+pub fn reboots_into(scenario: &mut Scenario, node: &Enrolled, version: &str) {
     scenario.operator.look_for_releases(&node.node_id).or_fail();
-    scenario.machine.wait_for("orama: rebooting: into release 0.2.0", UPDATE_LIMIT).or_fail();
+    scenario.machine.wait_for(&format!("orama: rebooting: into release {version}"), UPDATE_LIMIT).or_fail();
+}
+
+/// The node's first release runs again. Returns what it has read about the three failed boots.
+pub fn rolls_back_from(scenario: &mut Scenario, node: &Enrolled, version: &str) -> Vec<FailedBoot> {
+    scenario.machine.wait_for(&format!("release {version} failed in 3 boots"), UPDATE_LIMIT).or_fail();
+    let status = scenario.wait_healthy(&node.node_id).or_fail();
+    assert_eq!((status.version.as_str(), status.slot.as_str()), ("0.1.0", "a"));
+    let failed = status.os_update.and_then(|update| update.rolled_back).expect("the release that failed");
+    assert_eq!((failed.release.version.as_str(), failed.boots.len()), (version, 3));
+    failed.boots
+}
+
+/// Empties the release folder, so that a release with a lower version can follow.
+pub fn withdraw_releases(scenario: &Scenario) {
+    std::fs::remove_dir_all(scenario.cluster.folder().join("releases")).or_fail();
+}
+
+/// The newest release passes its trial, at the node's static address. Returns the console of that boot.
+pub fn updates_to(scenario: &mut Scenario, node: &Enrolled, version: &str, slot: &str) -> Vec<String> {
+    reboots_into(scenario, node, version);
     let rebooted = scenario.machine.console().position();
-    scenario.machine.wait_for("release 0.2.0 runs for the first time", UPDATE_LIMIT).or_fail();
-    runs(&scenario, &node, "0.2.0", "b");
+    scenario.machine.wait_for(&format!("release {version} runs for the first time"), UPDATE_LIMIT).or_fail();
+    runs(scenario, node, version, slot);
     let lines = scenario.machine.console().lines_from(rebooted).or_fail();
     let has =
         |address: &str| lines.iter().any(|line| line.contains("orama: network:") && line.contains(address));
     assert!(has("10.0.2.15/25") && !has("10.0.2.15/24"), "{lines:#?}");
-    execute(&scenario, &node, "INSERT INTO kept VALUES ('upgraded')");
-    assert_eq!(notes(&scenario, &node), ["first", "second", "rolled back", "upgraded"]);
-    trials
-}
-
-/// The previous agent installs the release, today's agent fails three trials, and the previous one reads why.
-fn rolls_back(scenario: &mut Scenario, node: &Enrolled) {
-    scenario.operator.look_for_releases(&node.node_id).or_fail();
-    scenario.machine.wait_for("orama: rebooting: into release 0.4.0", UPDATE_LIMIT).or_fail();
-    for _ in 0..3 {
-        let told = scenario.machine.wait_for("orama: rebooting: image", UPDATE_LIMIT).or_fail();
-        assert!(told.contains("is on trial and unhealthy") && told.contains("rqlite not healthy"), "{told}");
-    }
-    let told = scenario.machine.wait_for("release 0.4.0 failed in 3 boots", UPDATE_LIMIT).or_fail();
-    assert!(told.contains("the last time in phase running"), "{told}");
-    let status = scenario.wait_healthy(&node.node_id).or_fail();
-    assert_eq!((status.version.as_str(), status.slot.as_str()), ("0.1.0", "a"));
-    let failed = status.os_update.and_then(|update| update.rolled_back).expect("the release that failed");
-    assert_eq!((failed.release.version.as_str(), failed.boots.len()), ("0.4.0", 3));
+    lines
 }
 
 fn runs(scenario: &Scenario, node: &Enrolled, version: &str, slot: &str) {
@@ -78,12 +93,16 @@ fn runs(scenario: &Scenario, node: &Enrolled, version: &str, slot: &str) {
     assert_eq!(status.slot, slot);
 }
 
+pub fn add_note(scenario: &Scenario, node: &Enrolled, note: &str) {
+    execute(scenario, node, &format!("INSERT INTO kept VALUES ('{note}')"));
+}
+
 fn execute(scenario: &Scenario, node: &Enrolled, statement: &str) {
     let answer = scenario.operator.database().or_fail().execute(node.address, statement).or_fail();
     assert!(answer.status == 200 && !answer.text().contains("error"), "{statement}: {}", answer.text());
 }
 
-fn notes(scenario: &Scenario, node: &Enrolled) -> Vec<String> {
+pub fn notes(scenario: &Scenario, node: &Enrolled) -> Vec<String> {
     let database = scenario.operator.database().or_fail();
     let answer = database.query(node.address, "SELECT note FROM kept ORDER BY rowid").or_fail();
     let body: serde_json::Value = serde_json::from_str(&answer.text()).or_fail();

@@ -1,6 +1,7 @@
 //! An earlier release, from git: its programs, profiles, image files and patched rqlite, for today's image builder to
-//! assemble. The kernel, the boot loader and the system tools are those of today's lock.
+//! assemble. The kernel, the boot loader and the system tools are today's.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,29 +12,31 @@ use xtask::build;
 
 use crate::image::ImageOptions;
 use crate::image::tool::run_visibly;
-use crate::workspace::Workspace;
+use crate::workspace::{PREVIOUS_COMMIT, Workspace};
 
-/// The commits of releases 0.5 and 0.2, as in `tests/compatibility`.
-const PREVIOUS: &str = "e0ec6ca5";
-const OLDEST: &str = "9ed1074";
-/// Names the commit of a release between those two, for the scenario `upgrade` to start from.
-const OTHER_RELEASE: &str = "ORAMA_TEST_RELEASE";
+/// The commit of release 0.2, the first that can be updated.
+const OLDEST_COMMIT: &str = "9ed1074";
 /// Shared with today's images.
 const DOWNLOADS: &str = "image/cache/debian";
+/// Where the image builder keeps each Go service, beside a stamp of what it was compiled from.
+const SERVICES: &str = "image/cache/services";
 const LOCK: &str = "image/debian.lock";
-const PROGRAMS: [&str; 5] = ["orama-agent", "orama-init", "orama-gateway", "vault-guardian", "orama"];
+const PROGRAMS: [&str; 6] =
+    ["orama-agent", "orama-init", "orama-gateway", "vault-guardian", "orama", "orama-dev"];
 
 #[derive(Debug, thiserror::Error)]
 pub enum PreviousError {
     #[error("cannot export commit {0}, which a shallow clone lacks until `git fetch --unshallow`")]
-    Export(String, #[source] io::Error),
+    Export(&'static str, #[source] io::Error),
     #[error("cannot compile commit {0}")]
-    Compile(String, #[source] io::Error),
+    Compile(&'static str, #[source] io::Error),
+    #[error("cannot copy today's services for commit {0}")]
+    Services(&'static str, #[source] io::Error),
 }
 
 /// Its sources and what was built of them, kept in the target directory by commit.
 pub struct Previous {
-    commit: String,
+    commit: &'static str,
     pub source: PathBuf,
     target: PathBuf,
 }
@@ -41,16 +44,11 @@ pub struct Previous {
 impl Previous {
     /// `None` for an image of today's code.
     pub fn export(workspace: &Workspace, kind: Kind) -> Result<Option<Self>, PreviousError> {
-        let commit = match kind {
-            Kind::Previous => std::env::var(OTHER_RELEASE).unwrap_or_else(|_| PREVIOUS.into()),
-            Kind::PreviousCluster => PREVIOUS.into(),
-            Kind::Oldest => OLDEST.into(),
-            _ => return Ok(None),
-        };
-        let folder = workspace.target.join("previous").join(&commit);
-        let failed = |error| PreviousError::Export(commit.clone(), error);
+        let Some(commit) = commit_of(kind) else { return Ok(None) };
+        let folder = workspace.target.join("previous").join(commit);
+        let failed = |error| PreviousError::Export(commit, error);
         if !folder.exists() {
-            export(workspace, &commit, &folder).map_err(failed)?;
+            export(workspace, commit, &folder).map_err(failed)?;
         }
         copy_build_facts(&workspace.root, &folder.join("source")).map_err(failed)?;
         Ok(Some(Self { commit, source: folder.join("source"), target: folder.join("target") }))
@@ -70,7 +68,17 @@ impl Previous {
         self.cargo(workspace)
             .and_then(|mut cargo| run_visibly(&mut cargo).map_err(io::Error::other))
             .and_then(|()| fs::write(done, ""))
-            .map_err(|error| PreviousError::Compile(self.commit.clone(), error))
+            .map_err(|error| PreviousError::Compile(self.commit, error))
+    }
+
+    /// Starts its cache with today's builds of these programs. The builder compiles only those whose stamps differ.
+    pub fn reuse_services(
+        &self,
+        workspace: &Workspace,
+        programs: &BTreeSet<String>,
+    ) -> Result<(), PreviousError> {
+        copy_services(&workspace.target.join(SERVICES), &self.target.join(SERVICES), programs)
+            .map_err(|error| PreviousError::Services(self.commit, error))
     }
 
     fn cargo(&self, workspace: &Workspace) -> io::Result<Command> {
@@ -95,6 +103,28 @@ impl Previous {
         cargo.env("RUSTC_WORKSPACE_WRAPPER", wrapper).env("CARGO_INCREMENTAL", "0");
         Ok(cargo)
     }
+}
+
+/// `None` for an image of today's code.
+pub fn commit_of(kind: Kind) -> Option<&'static str> {
+    match kind {
+        Kind::Previous | Kind::PreviousUpdate | Kind::PreviousCluster => Some(PREVIOUS_COMMIT),
+        Kind::Oldest => Some(OLDEST_COMMIT),
+        _ => None,
+    }
+}
+
+/// Copies those of the programs that only `from` has. A stamp goes last, as it vouches for its program.
+pub(super) fn copy_services(from: &Path, to: &Path, programs: &BTreeSet<String>) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for program in programs {
+        let stamp = format!("{program}.stamp");
+        if from.join(&stamp).exists() && !to.join(&stamp).exists() {
+            fs::copy(from.join(program), to.join(program))?;
+            fs::copy(from.join(&stamp), to.join(&stamp))?;
+        }
+    }
+    Ok(())
 }
 
 /// Gives an exported tree the files that belong to today's builder: the package lock, since a release's own may

@@ -41,3 +41,18 @@ fn an_earlier_release_is_assembled_from_the_packages_of_todays_lock() {
     previous::copy_build_facts(&root, exported.path()).unwrap();
     assert_eq!(fs::read_to_string(old).unwrap(), fs::read_to_string(today).unwrap());
 }
+
+#[test]
+fn an_earlier_release_gets_only_the_services_that_it_has_not_compiled() {
+    let [today, old] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    for name in ["rqlited", "rqlited.stamp", "coredns", "coredns.stamp"] {
+        fs::write(today.path().join(name), "today's").unwrap();
+    }
+    for name in ["coredns", "coredns.stamp"] {
+        fs::write(old.path().join(name), "its own").unwrap();
+    }
+    let programs = BTreeSet::from(["rqlited", "coredns", "orama-gateway"].map(String::from));
+    previous::copy_services(today.path(), old.path(), &programs).unwrap();
+    let read = |name: &str| fs::read_to_string(old.path().join(name)).unwrap();
+    assert_eq!(["rqlited", "rqlited.stamp", "coredns"].map(read), ["today's", "today's", "its own"]);
+}

@@ -1,5 +1,6 @@
 //! A client of rqlite through `orama connect`, which writes rows throughout a scenario.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use qemu_tests::http::{Answer, HttpError};
@@ -24,6 +25,13 @@ struct Rows {
 pub fn writer(owned: &OwnedCluster) -> Writer {
     let (database, (connect, _)) = (owned.database().or_fail(), kit::connect(owned, &["rqlite"]));
     Writer::start(owned, "rqlite", Rows { database, _connect: connect })
+}
+
+/// Returns the items in the replica at this mesh address, without asking the leader.
+pub fn in_replica(database: &Database, address: Ipv4Addr) -> Result<BTreeSet<u64>, String> {
+    let found = result(database.query_replica(address, "SELECT item FROM written"))?;
+    let rows = found["values"].as_array().ok_or("the table is empty")?;
+    Ok(rows.iter().map(|row| row[0].as_u64().expect("an item is a number")).collect())
 }
 
 /// Returns the last statement's result, unless any statement has failed.
