@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
-use super::inputs::ImageOptions;
+use super::inputs::{ImageOptions, Purpose};
 
 const GATEWAY_TOML: &str = "/etc/orama/gateway.toml";
 const DEFAULT_GATEWAY_TOML: &str = include_str!("../../../image/gateway.toml");
+const CONTAINER_SET: &str = include_str!("../../../policies/sets/container.toml");
 const GATEWAY_PROGRAM: &str = "/opt/orama/bin/orama-gateway";
 /// Larger than any file that the agent accepts.
 const FILE_LIMIT_BYTES: u64 = 4 << 20;
@@ -32,6 +33,10 @@ pub fn install(options: &ImageOptions, root: &Path) -> Result<(), ConfigurationE
     write(&orama.join("agent.toml"), &read(&options.agent_toml_file())?)?;
     if let Some(authority) = &options.gateway_ca {
         write(&orama.join("gateway-ca.pem"), &read(authority)?)?;
+    }
+    if options.purpose == Purpose::Release {
+        // The next release refuses to update a node whose image lacks this set. The user's own replaces it below.
+        write(&orama.join("policies/sets/container.toml"), CONTAINER_SET.as_bytes())?;
     }
     for (from, to) in [("", "policies"), ("sets", "policies/sets")] {
         for path in toml_files(&options.policies_folder().join(from))? {

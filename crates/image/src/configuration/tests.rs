@@ -48,6 +48,16 @@ fn the_shipped_profiles_need_no_gateway_toml() {
 }
 
 #[test]
+fn an_image_from_other_policies_has_the_set_that_the_next_update_looks_for() {
+    let rig = Rig::with_profile(OLD_PROFILE);
+    rig.install();
+    assert_eq!(rig.installed("policies/sets/container.toml").unwrap(), CONTAINER_SET);
+    rig.file("policies/sets/container.toml", "# mine\n");
+    rig.install();
+    assert_eq!(rig.installed("policies/sets/container.toml").unwrap(), "# mine\n");
+}
+
+#[test]
 fn the_old_gateway_profile_gets_its_configuration() {
     let mut rig = Rig::with_profile(OLD_PROFILE);
     assert_eq!(rig.install(), [""; 0]);
