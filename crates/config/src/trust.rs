@@ -30,11 +30,10 @@ pub fn client() -> ConfigBuilder<ClientConfig, WantsVerifier> {
     builder.with_safe_default_protocol_versions().expect("ring has cipher suites for both versions")
 }
 
-/// The certificates in PEM text, whose lines may have white space or invisible characters around them.
+/// The certificates in PEM text, which may be indented. Files that were joined each bring their byte order mark.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, pem::Error> {
-    let text = String::from_utf8_lossy(pem);
-    let lines = text.split(['\r', '\n']).map(|line| line.trim_matches(|c: char| !c.is_ascii_graphic()));
-    let text = String::from_iter(lines.flat_map(|line| [line, "\n"]));
+    let text = String::from_utf8_lossy(pem).replace(['\u{feff}', '\r'], "\n");
+    let text = String::from_iter(text.lines().flat_map(|line| [line.trim(), "\n"]));
     CertificateDer::pem_slice_iter(text.as_bytes()).collect()
 }
 
