@@ -32,7 +32,15 @@ pub fn read(path: &Path, is_exact: bool) -> Result<Zeroizing<String>, String> {
     let value = value.and_then(|bytes| match (!is_exact).then(|| text_of(&bytes)).flatten() {
         Some(text) if text.trim().is_empty() => Err("it is empty".into()),
         Some(text) => stored(trimmed(&text).as_bytes()),
-        None => stored(&bytes),
+        None => {
+            if !is_exact {
+                crate::output::warn(&format!(
+                    "{} is not text, so its bytes are taken as they are; if it should be text, save it as UTF-8",
+                    path.display()
+                ));
+            }
+            stored(&bytes)
+        }
     });
     value.map_err(|why| format!("cannot read a credential from {}: {why}", path.display()))
 }
