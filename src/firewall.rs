@@ -53,11 +53,10 @@ struct Entry {
 }
 
 impl Filter {
-    fn follow(&mut self, facts: &Facts, is_followed: impl Fn(&str) -> bool) {
+    fn follow(&mut self, facts: &Facts) {
         // No service runs as root, so those entries are the agent's.
-        self.entries.retain(|entry| entry.uid == ROOT || !is_followed(&entry.of));
-        let policies =
-            Vec::from_iter(facts.profiles.policies().into_iter().filter(|it| is_followed(&it.name)));
+        self.entries.retain(|entry| entry.uid == ROOT);
+        let policies = facts.profiles.policies();
         let running = policies
             .iter()
             .filter(|it| facts.placement.runs_here(&it.name) || facts.states.is_lingering(&it.name));
@@ -144,14 +143,9 @@ impl Firewall {
         Ok(firewall)
     }
 
-    /// Keeps the open ports of these services in line with their current profiles, and closes the ports of a
-    /// service that is turned off.
-    pub async fn follow_profiles(self, facts: Facts, services: Vec<String>) {
-        self.follow(facts, |name| services.iter().any(|it| it == name)).await;
-    }
-
-    /// Like [`Self::follow_profiles`], for those of the node's current services that `is_followed` selects.
-    pub(crate) async fn follow(self, facts: Facts, is_followed: impl Fn(&str) -> bool) {
+    /// Keeps the services' open ports in line with their current profiles, and closes the ports of a service that
+    /// is turned off.
+    pub(crate) async fn follow(self, facts: Facts) {
         // No filter was installed if the node uses another system's network, so there is nothing to update.
         if self.rules().is_empty() {
             return;
@@ -161,7 +155,7 @@ impl Firewall {
             // Nothing announces the end of such a service.
             let is_lingering =
                 facts.profiles.policies().iter().any(|policy| facts.states.is_lingering(&policy.name));
-            let failure = self.change(|filter| filter.follow(&facts, &is_followed)).err();
+            let failure = self.change(|filter| filter.follow(&facts)).err();
             facts.alarms.raise_or_clear(AlarmName::FIREWALL, failure.map(alarm_text));
             tokio::select! {
                 Ok(()) = profiles.changed() => {}
@@ -296,7 +290,7 @@ mod tests {
         let own = Entry { of: ENROLLMENT.into(), uid: ROOT, opening: Opening::PublicTcp(1) };
         let mut filter = Filter { entries: vec![own], ..Filter::default() };
         let mut has = |ports: &[u16]| {
-            filter.follow(facts, |_| true);
+            filter.follow(facts);
             filter.entries.iter().map(|entry| entry.opening).eq(ports.iter().copied().map(Opening::PublicTcp))
         };
         assert!(has(&[1, 80, 443]));

@@ -78,9 +78,6 @@ pub struct Wireguard {
     uplink_mtu: Mutex<u32>,
 }
 
-/// An alias of [`Wireguard`], kept for compatibility.
-pub type KernelMesh = Wireguard;
-
 impl Wireguard {
     /// Returns an interface that uses the kernel's WireGuard, behind `firewall`.
     pub fn behind(firewall: Firewall) -> Self {

@@ -154,7 +154,7 @@ mod tests {
             &registry.restarts,
             INTENSITY,
             |_| (),
-            move |_| ServicesActor::new(owned.clone(), roster.clone(), launch.clone(), links.clone()),
+            move |_| ServicesActor::new(owned.clone(), &roster, launch.clone(), &links),
         ));
         while registry.facts.states.services().len() < 8 + bad().len() + 1 {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;

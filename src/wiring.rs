@@ -195,7 +195,7 @@ fn follow_placement(actors: &ActorParts, firewall: Firewall) {
     let known = facts.clone();
     facts.tasks.forever("directory", move || directory::keep(file.clone(), known.clone()));
     let known = facts.clone();
-    facts.tasks.until_done("firewall", move || firewall.clone().follow(known.clone(), |_| true));
+    facts.tasks.until_done("firewall", move || firewall.clone().follow(known.clone()));
 }
 
 /// Sets up finalizing, and starts the secrets and statements actors.

@@ -24,8 +24,8 @@ pub(crate) use self::reconciler::{Reconciler, restart_through};
 use crate::custody::CustodyActor;
 use crate::services::ServicesActor;
 use crate::shared::facts::{
-    AlarmBook, ClusterMembership, Facts, LocalNode, NodeIntentions, OwnerDecisions, ServicePlacement,
-    ServiceProfiles, ServiceStates, Statements,
+    AlarmBook, ClusterMembership, Facts, LocalNode, NodeIntentions, ServicePlacement, ServiceProfiles,
+    ServiceStates, Statements,
 };
 use crate::shared::roles::NodeRoles;
 use crate::shared::supervise::{Link, RestartBook, supervise_forever};
@@ -43,7 +43,6 @@ struct Inputs {
     node: LocalNode,
     alarms: AlarmBook,
     membership: ClusterMembership,
-    decisions: OwnerDecisions,
     statements: Statements,
     intentions: NodeIntentions,
     profiles: ServiceProfiles,
@@ -58,7 +57,6 @@ impl From<&Facts> for Inputs {
             node: facts.node.clone(),
             alarms: facts.alarms.clone(),
             membership: facts.membership.clone(),
-            decisions: facts.decisions.clone(),
             statements: facts.statements.clone(),
             intentions: facts.intentions.clone(),
             profiles: facts.profiles.clone(),

@@ -239,9 +239,8 @@ fn waits(plan: &ServicePlan, inputs: &Inputs) -> bool {
 
 impl ServicesActor {
     /// `links` must come from [`supervise_services`] with the same roster.
-    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
-    pub fn new(to: impl Into<Links>, roster: Arc<Roster>, launch: LaunchThread, links: ServiceLinks) -> Self {
-        Self::of(to, Supervised::fixed(&roster, &links), launch)
+    pub fn new(to: impl Into<Links>, roster: &Roster, launch: LaunchThread, links: &ServiceLinks) -> Self {
+        Self::of(to, Supervised::fixed(roster, links), launch)
     }
 
     pub fn of(to: impl Into<Links>, services: Supervised, launch: LaunchThread) -> Self {

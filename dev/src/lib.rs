@@ -31,7 +31,6 @@ pub type Failure = Box<dyn std::error::Error>;
 #[derive(Parser)]
 #[command(name = "orama dev", bin_name = "orama dev", version)]
 pub enum AnyCommand {
-    // A released enum, which cannot gain variants.
     #[command(flatten)]
     Cluster(Command),
     /// Cuts or restores the power of machines that `up --image` started, or replaces their disks. Needs root.

@@ -154,10 +154,7 @@ impl GroupClient {
 
     async fn ask(&self, client: &awc::Client, node_id: &str) -> Result<Report, Replica> {
         let url = self.url(node_id, "/replica").ok_or(Replica::Unreachable)?;
-        // This HTTP header allows the service to write log entries that an older release cannot apply.
-        let is_finalized = self.inputs.decisions.finalized() && node_id == self.node_id();
-        let request = client.get(url).insert_header(("Orama-Finalized", is_finalized.to_string()));
-        let mut answer = request.force_close().send().await.map_err(|_| Replica::Unreachable)?;
+        let mut answer = client.get(url).force_close().send().await.map_err(|_| Replica::Unreachable)?;
         if answer.status().is_server_error() || answer.status() == 429 {
             return Err(Replica::Down);
         }

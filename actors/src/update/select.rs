@@ -5,7 +5,7 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
-use orama_protocol::update::{Release, too_young};
+use orama_protocol::update::Release;
 use orama_release::version::compare;
 use orama_release::{JudgeError, Manifest, Trust, judge};
 
@@ -143,7 +143,9 @@ fn why_not(
         return Some(format!("{version} is the newest release, and runs"));
     }
     if let Some(hours) = awaited_age_hours(here, memory, manifest).filter(|_| !by_order) {
-        return Some(too_young(version, hours));
+        return Some(format!(
+            "{version} is not {hours} hours old yet by this node's clock ([update] minimum_age_hours)"
+        ));
     }
     if let Err(error) = manifest.fits(here.arch, here.slot_bytes) {
         return Some(error.to_string());

@@ -190,7 +190,7 @@ pub enum EnrollmentMode {
     /// The node opens a WebSocket to the gateway; the code is shown on port 9999 and the console.
     #[default]
     Websocket,
-    /// Compatibility with older gateways: they push a sealed configuration to port 9999; the code is shown on
+    /// For upstream's gateways: they push a sealed configuration to port 9999; the code is shown on
     /// the console only.
     SealedPush,
 }

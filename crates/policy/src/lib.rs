@@ -85,8 +85,6 @@ pub const MAX_FILE_BYTES: usize = 1 << 20;
 
 /// Local ports that a node gives out, for all services together: `ip_local_port_range` of the agent's kernel settings.
 pub const LOCAL_PORTS: u64 = 32_768;
-/// The most sockets that one process can map, which is the kernel's default for `vm.max_map_count`.
-pub const MAPPED_SOCKETS: u64 = 65_530;
 /// Sockets that keep such a port without being an open file: those of the whole node that were closed and wait for late
 /// packets, or for the other end. `tcp_max_tw_buckets` and `tcp_max_orphans` of the same settings; the kernel counts the
 /// last ones some moments late.

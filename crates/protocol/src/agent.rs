@@ -83,7 +83,7 @@ pub struct Status {
     /// Human-readable result of the last comparison with the time servers.
     #[serde(default)]
     pub clock: String,
-    /// Traffic allowed outside the mesh. Empty on older nodes, which have no firewall.
+    /// Traffic allowed outside the mesh.
     #[serde(default)]
     pub firewall: Vec<FirewallRule>,
     pub wireguard: Option<WireguardStatus>,
@@ -99,7 +99,7 @@ pub struct Status {
     pub held: Option<HeldStatus>,
     /// Alarms that need an operator, newest last, such as a modified header or a rejected profile.
     pub alarms: Vec<String>,
-    /// The same alarms with their names. Empty on older nodes.
+    /// The same alarms with their names.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub named_alarms: Vec<NamedAlarm>,
     pub services: BTreeMap<String, ServiceStatus>,
@@ -134,7 +134,7 @@ impl Status {
         self.phase.is_locked()
     }
 
-    /// Returns the name of the alarm with this text from `alarms`. Older nodes report no names.
+    /// Returns the name of the alarm with this text from `alarms`.
     pub fn alarm_name(&self, text: &str) -> Option<&str> {
         self.named_alarms.iter().find(|alarm| alarm.text == text).map(|alarm| alarm.name.as_str())
     }

@@ -136,7 +136,7 @@ impl NamedAlarm {
         Self { name: name.chars().take(NAME_LIMIT_CHARS).map(in_name).collect(), text: one_line(text) }
     }
 
-    /// An alarm that is identified by its text, as all alarms of older agents are.
+    /// An alarm that is identified by its text.
     pub fn unnamed(text: &str) -> Self {
         // FNV-1a: the name is stored, so it must be the same in every release.
         let hash = text

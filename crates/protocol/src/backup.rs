@@ -27,8 +27,6 @@ pub const RESTORE_CANCEL_PATH: &str = "/v1/backup/restore/cancel";
 pub const AGENT_FILES_PATH: &str = "/v1/agent/files";
 /// The format of a part that is the data folder of a service on one node, as a tar file.
 pub const FILES_FORMAT: &str = "files";
-/// In a [`Restore`], the format of such a part for a node that does not run its service yet.
-pub const UNPLACED_FILES_FORMAT: &str = "files-unplaced";
 /// The format of a part that a service's export program has written, and that its import program reads.
 pub const EXPORT_FORMAT: &str = "export";
 /// Most of such a tar file in one request to an agent or its response.
@@ -249,7 +247,7 @@ pub struct BackupStatus {
 pub struct BackupStatusWithServices {
     #[serde(flatten)]
     pub status: BackupStatus,
-    /// By service, when the bucket last got all of its data; RFC 3339, UTC. Older gateways omit it.
+    /// By service, when the bucket last got all of its data; RFC 3339, UTC.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, String>,
 }

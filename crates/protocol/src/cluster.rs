@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 /// `GET` returns the [`ClusterInfo`]; `POST` takes a [`ClusterName`] and returns the new [`ClusterInfo`].
 /// `/v1/cluster` itself is public and serves the signed certificate.
 pub const CLUSTER_NAME_PATH: &str = "/v1/cluster/name";
-/// `POST` takes a [`LabelChange`] and returns all of the node's labels. Older gateways answer 404.
+/// `POST` takes a [`LabelChange`] and returns all of the node's labels.
 pub const LABEL_CHANGE_PATH: &str = "/v1/node/label/change";
 
 /// What [`is_cluster_name`] accepts, for error messages.

@@ -23,10 +23,10 @@ pub struct RegistrationCode {
     pub code: String,
     /// RFC 3339, UTC.
     pub expires: String,
-    /// The key that the node will introduce itself with at the gateway, base64. Older nodes do not say.
+    /// The key that the node will introduce itself with at the gateway, base64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wireguard_public_key: Option<String>,
-    /// The gateway at which it waits. Older nodes do not say.
+    /// The gateway at which it waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub gateway: Option<String>,
     /// Present when the owner's wallet may enroll the node without a gateway.

@@ -3,8 +3,6 @@
 //! all read it. A code never changes its name or its status, while the message beside it may change at any
 //! time.
 
-mod released;
-
 use serde::{Deserialize, Serialize};
 
 /// The exit statuses of the CLI.
@@ -180,7 +178,7 @@ codes! {
         "another operator was quicker; run the command again";
     /// The owner cannot be changed at present.
     SuccessionBlocked = "succession_blocked", 409, Failed,
-        "`orama status` shows when the release will be finalized; try again then";
+        "try again when what the message names is resolved; `orama status` shows the nodes";
     /// A rotation would cost a Raft group its quorum, because removed nodes still vote in it.
     VotersRemain = "voters_remain", 409, Failed,
         "bring the other voters back, then try again";
@@ -246,7 +244,6 @@ codes! {
         "check at its provider that the node is on, at the public address in `orama node list`; see \
          docs/runbooks/node-unreachable.md";
 
-    // Later codes come last, so that the released ones keep their discriminants.
     /// The settings would send a service's data to a node that is leaving or has left.
     NodeLeaving = "node_leaving", 409, Failed,
         "choose another node; `orama status` shows which are leaving";
@@ -290,10 +287,9 @@ impl ErrorCode {
             .find(|code| code.status() == status)
     }
 
-    /// The code that a peer named beside this message. Only without a name is the message interpreted.
-    pub(crate) fn received(status: u16, name: Option<&str>, message: &str) -> Self {
-        let Some(name) = name else { return Self::of_uncoded(status, message) };
-        let known = Self::ALL.iter().find(|code| code.name() == name && code.status() == status);
+    /// The code that a peer named, or else the general one of the status.
+    pub(crate) fn received(status: u16, name: Option<&str>) -> Self {
+        let known = Self::ALL.iter().find(|code| Some(code.name()) == name && code.status() == status);
         known.copied().unwrap_or_else(|| Self::of_status(status))
     }
 
@@ -303,7 +299,6 @@ impl ErrorCode {
 }
 
 /// The body of a refusal by an agent or a guardian. A gateway's problem details have the same two fields.
-/// It succeeds [`crate::ErrorBody`], whose readers ignore the code.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ErrorResponse {
     /// The message for a person.
@@ -321,7 +316,7 @@ impl ErrorResponse {
     /// The code of a response that arrived with this status. A code that is unknown here, or that belongs to
     /// another status, counts as the general code of the status.
     pub fn code(&self, status: u16) -> ErrorCode {
-        ErrorCode::received(status, self.code.as_deref(), &self.error)
+        ErrorCode::received(status, self.code.as_deref())
     }
 }
 

@@ -399,7 +399,7 @@ pub struct FleetReport {
     /// Alarms that need an operator.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alarms: Vec<Alarm>,
-    /// Absent if the gateway does not manage rollouts: it has no mesh interface, or is too old.
+    /// Absent if the gateway does not manage rollouts, as it has no mesh interface.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<RolloutReport>,
     /// The gateways' public name, when less than a sixth of its certificate's life is left.
@@ -408,7 +408,6 @@ pub struct FleetReport {
     /// Why a registry restored from a backup is not yet sending peer lists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<String>,
-    /// Absent from older gateways.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster: Option<crate::cluster::ClusterInfo>,
     /// Alarms about the whole cluster, such as an overdue backup.
@@ -420,7 +419,7 @@ pub struct FleetReport {
     /// Whether the running release is final.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub finalization: Option<crate::finalize::Finalization>,
-    /// What the loss of each site would cost. Absent from older gateways.
+    /// What the loss of each site would cost.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sites: Vec<crate::sites::SiteReport>,
     /// One for each version that a reachable node runs.

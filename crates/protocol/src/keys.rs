@@ -26,10 +26,8 @@ pub const RECOVERY_COPIES_PATH: &str = "/v1/node/recovery/copies";
 pub const AGENT_RECOVERY_COPY_PATH: &str = "/v1/agent/recovery/copy";
 /// The name prefix of a [`RecoveryCopy`] in the registry's `settings`. The node's WireGuard key follows it.
 pub const RECOVERY_COPY_RECORD: &str = "recovery-copy:";
-/// What repairs a self-hosted cluster whose keys are split over too few nodes. A gateway of release 0.4 allows no
-/// reboot then, so only a forced update reaches such a node.
-pub const RETURN_STEPS: &str = "run `orama node export-recovery` to return the keys to the wallet; on release 0.4, \
-    first pass `orama cluster check`, then run `orama node update NODE --now --force` for one node at a time";
+/// What repairs a self-hosted cluster whose keys are split over too few nodes.
+pub const RETURN_STEPS: &str = "run `orama node export-recovery` to return the keys to the wallet";
 /// Longest [`RecoveryCopy::file`], in hex digits; a real one has about 1,200.
 const COPY_LIMIT_CHARS: usize = 4096;
 /// The length of a WireGuard key in base64.

@@ -90,10 +90,3 @@ pub fn with_prefix<Network: std::str::FromStr>(text: &str) -> Result<Network, Ne
     });
     Vec::from_iter(octets).join(".").parse()
 }
-
-/// `{"error": "..."}`: a failed request without its code. Servers send [`errors::ErrorResponse`].
-#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct ErrorBody {
-    /// Human-readable description of the failure.
-    pub error: String,
-}

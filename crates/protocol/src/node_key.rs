@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::gateway::OperatorRole;
 
-/// `POST` takes a [`NodeKeyRequest`], and answers as for any key. A path of its own, because an older gateway would ignore
-/// the nodes and create a key for all of them.
+/// `POST` takes a [`NodeKeyRequest`], and answers as for any key.
 pub const NODE_KEY_PATH: &str = "/v1/operator/key/nodes";
 
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

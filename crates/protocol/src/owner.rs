@@ -25,7 +25,7 @@ pub struct SignedTexts {
 pub struct SuccessionTerms {
     #[serde(flatten)]
     pub signed: SignedTexts,
-    /// Why it would be refused now. Older gateways do not say.
+    /// Why it would be refused now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<String>,
 }

@@ -145,7 +145,7 @@ pub const ENDPOINTS_PATH: &str = "/v1/agent/endpoints";
 /// `GET` on a node's guardian, also while the node is locked: the [`Endpoints`] of the peers that it hears.
 pub const HEARD_PATH: &str = "/v2/vault/endpoints";
 
-/// How the query `?only=TAG,TAG` of [`HEARD_PATH`] names a peer. Older guardians ignore it, and send all.
+/// How the query `?only=TAG,TAG` of [`HEARD_PATH`] names a peer.
 pub fn key_tag(public_key: &str) -> String {
     crate::delta::digest(public_key)[..8].to_owned()
 }

@@ -85,7 +85,7 @@ pub struct RecoveryHandout {
 pub struct EnrollmentState {
     #[serde(flatten)]
     pub recovery: RecoveryHandout,
-    /// The member that the invite admitted. Older gateways do not say.
+    /// The member that the invite admitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<InvitedNode>,
     /// Its recovery file, if that was requested with an escrow and has no receipt yet.

@@ -40,20 +40,6 @@ pub struct ReplicaSurvey {
     pub forks: BTreeMap<String, Fork>,
 }
 
-/// The part of a [`ReplicaSurvey`] that release 0.4 knows.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Survey {
-    pub node_id: String,
-    pub now: u64,
-    pub groups: Vec<Group>,
-}
-
-impl From<ReplicaSurvey> for Survey {
-    fn from(ReplicaSurvey { node_id, now, groups, .. }: ReplicaSurvey) -> Self {
-        Self { node_id, now, groups }
-    }
-}
-
 /// Replicas of one service have committed writes that conflict.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Fork {

@@ -15,7 +15,7 @@ pub const ROTATION_PATH: &str = "/v1/cluster/rotation";
 /// Most certificates that a rotation names as replaced. A CLI that missed more needs a new environment.
 pub const REPLACED_MAX: usize = 16;
 
-/// In the obstacle while a demoted node has yet to leave a Raft group. Clients of release 0.4 match these words.
+/// In the obstacle while a demoted node has yet to leave a Raft group.
 pub const STILL_VOTES: &str = "has no quorum without the voters that get no new secret";
 
 /// Everything that the gateway needs to finish a rotation without the CLI. It can open none of the secrets.
@@ -60,7 +60,7 @@ pub struct RotationState {
 impl RotationState {
     pub fn obstacle(&self) -> Option<(ErrorCode, &str)> {
         let why = self.obstacle.as_deref()?;
-        Some((ErrorCode::received(ErrorCode::Conflict.status(), self.obstacle_code.as_deref(), why), why))
+        Some((ErrorCode::received(ErrorCode::Conflict.status(), self.obstacle_code.as_deref()), why))
     }
 
     /// Gives the obstacle, if there is one, this code.

@@ -9,8 +9,7 @@ use crate::statement::Body;
 /// `POST` takes a [`MoveRequest`], and answers with frames.
 pub const MOVE_PATH: &str = "/v1/service/move";
 pub const AGENT_MOVE_PATH: &str = "/v1/agent/move";
-/// With this in the query of a `leave` command, an agent that has unshared data refuses with `last_copy`. It is not
-/// in the body, where earlier releases would reject it.
+/// With this in the query of a `leave` command, an agent that has unshared data refuses with `last_copy`.
 pub const KEEP_DATA: &str = "keep_data=true";
 
 /// One pass of copying a service's data to another node. It changes no data that a service uses.

@@ -15,7 +15,7 @@ pub const CONNECT_INPUT_PATH: &str = "/v1/service/connect/input";
 /// `POST` [`Delivered`] to let a connection with a window send more.
 pub const CONNECT_DELIVERED_PATH: &str = "/v1/service/connect/delivered";
 /// With this header on [`CONNECT_PATH`], the gateway sends at most so many of the service's bytes beyond those
-/// that were reported as delivered. It is not a field, since release 0.4 refuses fields that it does not know.
+/// that were reported as delivered.
 pub const CONNECT_WINDOW_HEADER: &str = "orama-window-bytes";
 /// The code in a heartbeat while the gateway waits for [`Delivered`]. Any other heartbeat is empty.
 pub const WINDOW_FULL: &str = "window_full";
@@ -104,8 +104,7 @@ pub struct ConnectRequest {
     /// A TCP port that the service's profile names. Default: the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub port: Option<u16>,
-    /// The id of the node to connect to. Default: the gateway chooses. Release 0.5 and earlier ones do not
-    /// keep to it, so compare it with the first frame.
+    /// The id of the node to connect to. Default: the gateway chooses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_id: Option<String>,
 }

@@ -117,10 +117,9 @@ pub struct NodeStatements {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub statements: Vec<OwnerStatement>,
     pub settings: SettingsInUse,
-    /// By service. Empty on older releases.
+    /// By service.
     pub profiles: BTreeMap<String, ProfileInUse>,
     pub release: Option<NodeRelease>,
-    /// Absent on older releases.
     pub secrets: Option<crate::rotation::NodeSecrets>,
 }
 
@@ -137,7 +136,7 @@ pub struct SettingsInUse {
     pub update_channel: String,
     /// Settings that this node cannot use.
     pub problems: Vec<String>,
-    /// Absent until the node has read its settings, and on older releases.
+    /// Absent until the node has read its settings.
     pub progress: Option<Progress>,
 }
 

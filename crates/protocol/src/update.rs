@@ -9,11 +9,9 @@ use crate::states::NodePhase;
 use crate::words::words;
 
 mod blame;
-mod minimum_age;
 mod rollback;
 
 pub use blame::{Serving, is_cluster_wide};
-pub use minimum_age::{minimum_age_hours, too_young};
 pub use rollback::{AGENT_ROLLBACK_PATH, ROLLBACK_PATH, Rollback, RollbackRequest};
 
 /// TCP port on which a node serves releases to its peers, on its mesh address only.

@@ -24,15 +24,6 @@ pub struct Window {
 impl Window {
     pub const ALWAYS: Self = Self { days: [true; 7], from: 0, to: DAY_MINUTES };
 
-    /// The same window in the only spelling that earlier releases read; `text` itself if it has that spelling.
-    pub fn portable(text: &str) -> Option<String> {
-        let plain = text.parse::<Self>().ok()?.to_string();
-        let (days, times) = text.rsplit_once(' ').unwrap_or((DAYS[0], text));
-        let is_plain =
-            plain.rsplit(' ').next() == Some(times) && days.split([',', '-']).all(|day| DAYS.contains(&day));
-        Some(if is_plain { text.to_owned() } else { plain })
-    }
-
     /// `now`: seconds since the epoch.
     pub fn is_open(&self, now: i64) -> bool {
         let (day, minute) = (now.div_euclid(86_400), now.rem_euclid(86_400) / 60);
@@ -57,7 +48,7 @@ impl FromStr for Window {
         let (days, times) = lower.split_at(lower.find(|c: char| c.is_ascii_digit()).ok_or_else(wrong)?);
         let (from, to) = times.strip_suffix("utc").unwrap_or(times).split_once('-').ok_or_else(wrong)?;
         let from = minutes(from).filter(|from| *from < DAY_MINUTES).ok_or_else(wrong)?;
-        // Earlier releases read no 24:00, nor any window of a whole day.
+        // A window that ends when it begins is refused, so the whole day ends a minute early.
         let to = match minutes(to.trim_end()).ok_or_else(wrong)? {
             DAY_MINUTES if from == 0 => DAY_MINUTES - 1,
             to => to % DAY_MINUTES,

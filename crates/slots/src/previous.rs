@@ -1,4 +1,4 @@
-//! Reads one small file of the release that ran before this one, from the standby slot and without mounting it.
+//! Lists a folder of the release that ran before this one, from the standby slot and without mounting it.
 //! Every block is verified against the root hash in that release's boot entry before it is parsed.
 
 mod squashfs;
@@ -33,16 +33,7 @@ pub enum PreviousError {
     },
 }
 
-/// `None` if no other release has passed its trial. `running` is this release's slot and root hash.
-pub fn read_file(
-    disk: &BootDisk,
-    running: (Slot, &str),
-    path: &str,
-) -> Result<Option<Vec<u8>>, PreviousError> {
-    look_up(disk, running, path, squashfs::read_file)
-}
-
-/// The names in a folder, with the same conditions as [`read_file`].
+/// The names in a folder. `None` if no other release has passed its trial. `running` is this release's slot and root hash.
 pub fn list_folder(
     disk: &BootDisk,
     running: (Slot, &str),

@@ -281,7 +281,7 @@ pub fn power_on_checking(volume: Arc<dyn DataVolume>, options: Options, survey: 
     let links = supervise_services(&registry.restarts, registry.clone(), &roster, &launch, &screen, escalate);
     let of_node = registry.clone();
     supervise("services", &registry.services, restarts, INTENSITY, escalate, move |_| {
-        ServicesActor::new(of_node.clone(), roster.clone(), launch.clone(), links.clone())
+        ServicesActor::new(of_node.clone(), &roster, launch.clone(), &links)
     });
     let of_node = registry.clone();
     supervise("boot", &registry.boot, restarts, INTENSITY, escalate, move |_| {

@@ -2,7 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use orama_protocol::replicas::{Check, Epoch, Group, Position, Recovery, Replica, ReplicaState, Survey};
+use orama_protocol::replicas::{
+    Check, Epoch, Group, Position, Recovery, Replica, ReplicaState, ReplicaSurvey,
+};
 use serde_json::{Value, json};
 
 use crate::support::{FakeGateway, Orama, Ran, error, ok};
@@ -85,7 +87,12 @@ impl Cluster {
                 "GET /v1/node/status" => status.clone(),
                 "GET /v1/node/replicas" => {
                     let group = &self.groups[usize::from(surveys.fetch_add(1, Ordering::SeqCst) >= 2)];
-                    json!(Survey { node_id: id(1), now: self.now, groups: vec![group.clone()] })
+                    json!(ReplicaSurvey {
+                        node_id: id(1),
+                        now: self.now,
+                        groups: vec![group.clone()],
+                        ..Default::default()
+                    })
                 }
                 "GET /v1/cluster/statements" => {
                     json!({ "cluster": statement.cluster, "statements": [statement], "nodes": {}, "silent": {} })

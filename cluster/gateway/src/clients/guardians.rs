@@ -10,8 +10,9 @@ use awc::error::{JsonPayloadError, PayloadError, SendRequestError};
 use awc::{Client, ClientResponse};
 use futures_util::Stream;
 use hmac::{Hmac, KeyInit, Mac};
+use orama_protocol::errors::ErrorResponse;
 use orama_protocol::guardian::{HoldDecided, HoldDecision, HoldList};
-use orama_protocol::{BODY_LIMIT_BYTES, ErrorBody, GUARDIAN_PORT, Redacted};
+use orama_protocol::{BODY_LIMIT_BYTES, GUARDIAN_PORT, Redacted};
 use serde::de::DeserializeOwned;
 use sha2::Sha256;
 
@@ -105,7 +106,7 @@ where
             return Ok(None);
         }
         if !status.is_success() {
-            let said = response.json::<ErrorBody>().limit(BODY_LIMIT_BYTES).await;
+            let said = response.json::<ErrorResponse>().limit(BODY_LIMIT_BYTES).await;
             let said = said.map(|body| printable(&body.error, WORDS)).unwrap_or_default();
             return Err(GuardianError::Refused { status: status.as_u16(), said });
         }

@@ -76,7 +76,7 @@ impl std::fmt::Display for BackupPrograms {
 }
 
 impl Policy {
-    /// With programs, the format of `backup` is `Files`, which is what a stopped service and an older gateway use.
+    /// With programs, the format of `backup` is `Files`, which is what a stopped service uses.
     pub fn backup_programs(&self) -> Option<&BackupPrograms> {
         self.0.backup_programs.as_ref()
     }

@@ -18,32 +18,30 @@ fn every_code_has_its_own_name_and_survives_the_wire() {
 }
 
 #[test]
-fn a_released_peer_reads_the_message_beside_the_code() {
+fn a_refusal_has_its_message_beside_the_code() {
     let sent = json!(ErrorResponse::new(ErrorCode::NodeLocked, "it is locked"));
     assert_eq!(sent, json!({ "error": "it is locked", "code": "node_locked" }));
-    assert_eq!(serde_json::from_value::<crate::ErrorBody>(sent).unwrap().error, "it is locked");
 }
 
 #[test]
-fn exit_statuses_are_those_that_releases_derived_from_the_http_status() {
+fn exit_statuses_are_derived_from_the_http_status() {
     for &code in ErrorCode::ALL {
-        let released = match code.status() {
-            // `node logs` and `node refusals` took every 400 for an unknown service.
+        let expected = match code.status() {
             _ if code == ErrorCode::InvalidService => Exit::NotFound,
             401 | 403 => Exit::Unauthorized,
             404 => Exit::NotFound,
             502 | 504 => Exit::Unreachable,
             _ => Exit::Failed,
         };
-        assert_eq!(code.exit(), released, "{code:?}");
+        assert_eq!(code.exit(), expected, "{code:?}");
     }
 }
 
 #[test]
-fn the_message_is_ignored_if_there_is_a_code() {
+fn the_message_never_decides_the_code() {
     let over_budget = format!("{}: no", crate::gateway::OVER_BUDGET);
     for (code, expected) in [
-        (json!(null), ErrorCode::OverBudget),
+        (json!(null), ErrorCode::Conflict),
         (json!("last_copy"), ErrorCode::LastCopy),
         (json!("from_a_later_release"), ErrorCode::Conflict),
         (json!("unknown_node"), ErrorCode::Conflict),
@@ -53,34 +51,10 @@ fn the_message_is_ignored_if_there_is_a_code() {
 }
 
 #[test]
-fn the_messages_of_released_peers_get_their_codes() {
-    use ErrorCode::*;
-    let unsigned = "the command to power off needs the signature of the node's owner";
-    for (message, code) in [
-        ("service must be one of agent, rqlite, or all", InvalidService),
-        ("the invite token was already used", InviteUnusable),
-        ("the invite token has expired", InviteUnusable),
-        ("the invite token is being used by another enrollment right now", InviteInUse),
-        ("the API key is wrong", Unauthorized),
-        (&format!("{unsigned}, 0x7E5F, for this boot of node-10.0.0.2"), OwnerSignatureNeeded),
-        (&format!("{unsigned}, 1 of the wallets 0x7E5F, for this boot"), SuccessorSignatureNeeded),
-        ("there is no service nope on this node", UnknownService),
-        ("no node is waiting with this code", UnknownRegistrationCode),
-        ("no node reports a release 1.2.0", UnknownRelease),
-        ("no node node-10.0.0.9", UnknownNode),
-        ("there is no node with this id", UnknownNode),
-        ("there is nothing at this path", NotFound),
-        ("cannot change the owner now: that needs a finalized release", SuccessionBlocked),
-        ("the other slot is empty; publish a fixed release", NoRollbackTarget),
-        ("held down until 2026-01-01T00:00:00Z: its owner was absent", HeldDown),
-        ("more than 60 requests in 60 s, try again in 9 s", TooManyRequests),
-        ("the node refused the configuration: this statement has 6 lines, not 7", SealingKeyUnsupported),
-    ] {
-        assert_eq!(ErrorCode::of_uncoded(code.status(), message), code, "{message}");
-    }
+fn every_status_has_a_general_code() {
+    use ErrorCode::{BadRequest, Internal, Unclaimed};
     assert_eq!(ErrorCode::of_status(crate::claim::UNCLAIMED_STATUS), Unclaimed);
     assert_eq!([418, 507].map(ErrorCode::of_status), [BadRequest, Internal]);
-    assert_eq!(ErrorCode::of_enrollment_failure("peer 3 has no key"), EnrollmentRefused);
 }
 
 #[test]

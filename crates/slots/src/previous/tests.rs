@@ -60,8 +60,8 @@ fn disk(folder: &Path, image: &[u8], entry: &str) -> (BootDisk, VerityRoot) {
 }
 
 fn read(disk: &BootDisk, path: &str) -> Result<Option<String>, String> {
-    let content =
-        read_file(disk, (Slot::B, "running"), path).map_err(|error| orama_failure::chain(&error))?;
+    let content = look_up(disk, (Slot::B, "running"), path, squashfs::read_file)
+        .map_err(|error| orama_failure::chain(&error))?;
     Ok(content.map(|bytes| String::from_utf8(bytes).unwrap()))
 }
 
@@ -75,7 +75,10 @@ fn a_file_of_the_previous_release_is_read_and_a_changed_one_is_refused() {
     for (path, why) in [("/etc/none", "not found"), ("/bulk", "too large"), ("/etc", "not a regular file")] {
         assert!(read(&disk, path).unwrap_err().contains(why), "{path}");
     }
-    assert!(read_file(&disk, (Slot::B, &root.root_hash), PATH).unwrap().is_none(), "its own entry");
+    assert!(
+        look_up(&disk, (Slot::B, &root.root_hash), PATH, squashfs::read_file).unwrap().is_none(),
+        "its own entry"
+    );
 
     let mut forged = image.clone();
     let at = image.windows(11).position(|part| part == b"203.0.113.7").unwrap();

@@ -2,7 +2,7 @@
 
 use orama_config::statement::{draft, of_successions};
 use orama_protocol::checkpoint::Checkpoint;
-use orama_protocol::replicas::{Epoch, Group, Position, Recovery, Replica, ReplicaState, Survey};
+use orama_protocol::replicas::{Epoch, Group, Position, Recovery, Replica, ReplicaState, ReplicaSurvey};
 use orama_protocol::statement::{Body, OwnerStatement};
 use orama_protocol::update::RELEASE_PORT;
 use orama_wallet::SecretKey;
@@ -83,7 +83,7 @@ impl Node {
         let state = ReplicaState { position, voters, ..ReplicaState::default() };
         let replicas = [(self.id(), Replica::Running(state)), (unreachable.id(), Replica::Unreachable)];
         let group = Group { service: "rqlite".into(), epoch, replicas: replicas.into() };
-        json!(Survey { node_id: self.id(), now: 1000, groups: vec![group] })
+        json!(ReplicaSurvey { node_id: self.id(), now: 1000, groups: vec![group], ..Default::default() })
     }
 
     /// Starts it unlocked, with these peers. It does not reach the first of `silent`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
-use orama_protocol::ErrorBody;
+use orama_protocol::errors::ErrorResponse;
 use orama_protocol::statement::NodeStatements;
 use serde::Serialize;
 
@@ -48,7 +48,7 @@ pub async fn call(agents: &Agents, node: &Node, ask: Ask<'_>) -> Result<Bytes, C
     match reply.status {
         StatusCode::OK => Ok(reply.body),
         StatusCode::SERVICE_UNAVAILABLE => Err(CallFailed::Locked),
-        status => Err(CallFailed::Other(match serde_json::from_slice::<ErrorBody>(&reply.body) {
+        status => Err(CallFailed::Other(match serde_json::from_slice::<ErrorResponse>(&reply.body) {
             Ok(body) => body.error.chars().take(REASON_CHARS).collect(),
             Err(_) => format!("answered {status}"),
         })),
