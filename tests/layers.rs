@@ -226,6 +226,10 @@ fn dependencies_point_downwards() {
             if package.layer == Layer::Actors && dependency == FOR_ACTOR_TESTS && shipped.is_none() {
                 continue;
             }
+            // A package names itself to turn a feature on for its own tests.
+            if dependency == package.name {
+                continue;
+            }
             let allowed = match package.layer {
                 Layer::Agent => matches!(below, Layer::Actors | Layer::Crates),
                 Layer::Actors | Layer::Crates => below == Layer::Crates,

@@ -28,7 +28,7 @@ const CLI_LEAVES: &str = "bounded failure local output prerequisites suggest tex
 
 /// Actors and their clients lie above the data that they share.
 const ACTOR_LAYERS: Layers = &[
-    "registry",
+    "registry stand_in",
     "boot",
     "enroll health held images membership serving trials update",
     "secrets settings statements unlock",
