@@ -33,6 +33,7 @@ struct State {
     /// Splits its key anew over the guardians of a list, as soon as it takes one.
     moves_shares: bool,
     refuses_lists: bool,
+    clock_ahead_seconds: u64,
     /// It hears the command to leave, and fails to carry it out.
     cannot_leave: bool,
     /// Whether its own guardian is well; none: it has none.
@@ -112,6 +113,10 @@ impl Member {
 
     pub fn refuses_lists(&self, refuses: bool) {
         self.state.lock().unwrap().refuses_lists = refuses;
+    }
+
+    pub fn has_clock_ahead(&self, seconds: u64) {
+        self.state.lock().unwrap().clock_ahead_seconds = seconds;
     }
 
     pub fn cannot_leave(&self) {
@@ -296,8 +301,8 @@ fn answer(state: &mut State, request: &HttpRequest, body: &[u8]) -> HttpResponse
                 }
             }
             let list: PeerList = serde_json::from_str(&text).unwrap();
-            let is_believed =
-                revision <= jiff::Timestamp::now().as_second().cast_unsigned() + REVISION_SKEW_SECONDS;
+            let now = jiff::Timestamp::now().as_second().cast_unsigned() + state.clock_ahead_seconds;
+            let is_believed = revision <= now + REVISION_SKEW_SECONDS;
             if list.revision < revision && is_believed {
                 return HttpResponse::Conflict().json(json!({ "error": format!("{revision} is known") }));
             }

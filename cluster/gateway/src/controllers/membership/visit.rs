@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use actix_web::http::StatusCode;
 use actix_web::web::Bytes;
 use orama_config::settings::Document;
 use orama_protocol::agent::Status;
-use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList};
+use orama_protocol::peers::{Endpoints, PeerEndpoint, PeerList, REVISION_SKEW_SECONDS};
 use orama_protocol::roles::Roles;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, Body as _};
 use orama_protocol::states::NodePhase;
@@ -19,6 +20,7 @@ use super::whereabouts::Whereabouts;
 use crate::clients::agents::{Agents, Ask, AskError, Reply};
 use crate::clients::sql::default_if_damaged;
 use crate::clients::status;
+use crate::clock::now;
 use crate::controllers::statements::call;
 use crate::node::Node;
 use crate::registry::{Blocking as _, Registry};
@@ -59,7 +61,7 @@ pub async fn visit(
             {
                 return (Outcome::Failed(format!("cannot send the settings: {why}")), Some(status));
             }
-            tell(agents, node, &list).await
+            tell_or_outbid(agents, node, &list, status.peers_revision).await
         }
         Err(error) => Outcome::Failed(error.to_string()),
     };
@@ -126,6 +128,18 @@ async fn redirect(agents: &Agents, node: &Node, endpoints: Vec<PeerEndpoint>) {
 
 pub async fn tell(agents: &Agents, node: &Node, list: &PeerList) -> Outcome {
     outcome(send(agents, node, list).await)
+}
+
+/// `known` is the revision that the node reports. A node whose clock is ahead can believe one that lies in this
+/// gateway's future, and then refuses every real list.
+async fn tell_or_outbid(agents: &Agents, node: &Node, list: &PeerList, known: u64) -> Outcome {
+    let is_forged = known > list.revision.max(now().unsigned_abs() + REVISION_SKEW_SECONDS);
+    match send(agents, node, list).await {
+        Ok(reply) if reply.status == StatusCode::CONFLICT && is_forged => {
+            outbid(agents, node, list, known).await
+        }
+        sent => outcome(sent),
+    }
 }
 
 /// A forged revision near a node's own time makes it refuse or skip the list. Only this node is sent a higher one, so

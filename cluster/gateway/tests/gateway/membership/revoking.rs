@@ -35,6 +35,8 @@ async fn a_node_with_a_forged_revision_drops_a_revoked_node_and_takes_later_list
         member.knows(forged);
         member.has_peer(gateway.overlay(7), &public_key(7));
     }
+    // So it believes the forged revision.
+    members[0].has_clock_ahead(24 * 3600);
     let (status, body) = revoke(&gateway, 7).await;
     assert_eq!(status, 200, "{body}");
     assert_eq!([members[0].peers(), members[1].peers()], [0, 0]);
