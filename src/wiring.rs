@@ -74,6 +74,7 @@ pub async fn run_on(
     platform.attend(&registry);
 
     let system = platform.system()?;
+    facts.node.report_root_hash(&system.root_hash);
     let (disk, config) = (platform.boot_disk(), &mut settings.config);
     if let Some(disk) = disk
         && trial::booted(&disk.esp, &system.root_hash).is_some()

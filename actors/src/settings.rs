@@ -365,10 +365,17 @@ impl Setup {
 
     async fn report_profile(
         &self,
-        ProfileReport { service, stored, sequence, change, detail, .. }: ProfileReport,
+        ProfileReport { service, stored, sequence, change, detail, is_leaving, .. }: ProfileReport,
     ) -> bool {
         let (file, alarm) = (profile_file(&service), AlarmPrefix::PROFILE.of(&service));
-        let written = self.write(move |files| files.write(&file, &stored)).await;
+        let removed = is_leaving.then(|| service.clone());
+        let store = move |files: &Files| {
+            if let Some(service) = removed {
+                files.forget_job(&service)?;
+            }
+            files.write(&file, &stored)
+        };
+        let written = self.write(store).await;
         let failure = written.err().map(|why| format!("{why}, so a reboot would repeat the trial"));
         // `Stopped` raises no alarm, since the node on which the trial failed has already raised one.
         let has_failed = matches!(change, ProfileChange::Reverted | ProfileChange::Refused);

@@ -22,7 +22,7 @@ use crate::describe;
 use crate::shared::facts::origin::Root;
 use crate::shared::ports::Exit;
 use crate::shared::run::Run;
-use crate::shared::state_file::StateFile;
+use crate::shared::state_file::{StateFile, job_file};
 
 #[derive(Default)]
 pub(super) struct JobState {
@@ -59,7 +59,7 @@ enum Outcome {
 
 /// A job whose record is damaged runs at once, as one without a record does.
 fn record_file(service: &str) -> StateFile<Record, String> {
-    StateFile { name: format!("job-{service}.json"), limit_bytes: 1024, if_damaged: Some(Record::default) }
+    StateFile { name: job_file(service), limit_bytes: 1024, if_damaged: Some(Record::default) }
 }
 
 fn format_time(unix_seconds: u64) -> String {
@@ -74,11 +74,16 @@ impl ServiceActor {
         }
         self.job.stop = Some(watch::Sender::new(false));
         let fresh = self.new_schedule();
-        if std::mem::take(&mut self.job.is_run_requested) || !fresh.has_interval() {
+        let is_requested = std::mem::take(&mut self.job.is_run_requested);
+        if is_requested || !fresh.has_interval() {
             self.job.schedule = Some(fresh.clone());
         }
-        let read = self.on_record("read", StateFile::read).into_actor(self);
-        context.spawn(read.map(move |record, actor, context| {
+        let read = self.on_record("read", move |file, root| match file.read(root)? {
+            // After a power cut, the earlier success must not stand for the requested run.
+            Some(_) if is_requested => file.write(root, &Record::default()).map(|()| None),
+            record => Ok(record),
+        });
+        context.spawn(read.into_actor(self).map(move |record, actor, context| {
             if actor.job.schedule.as_ref().is_none_or(|schedule| schedule.profile != fresh.profile) {
                 actor.resume_schedule(fresh, record.flatten());
             }
@@ -118,7 +123,11 @@ impl ServiceActor {
         let name = &self.plan.name;
         let text = profiles.release_profile(name).map(|release| release.text.clone());
         let revision = profiles.active(name).and_then(|active| active.revision);
-        let image = profiles.root(name).and_then(Root::image).map(|image| image.to_string());
+        // A new release has new programs for the jobs that it ships, and its trial must run them.
+        let image = match profiles.root(name) {
+            Some(Root::Deployed(image)) => image.map(|image| image.to_string()),
+            Some(Root::Node | Root::Own) | None => self.inputs.node.root_hash().map(str::to_owned),
+        };
         let profile = Hash::of(serde_json::json!([text, revision, image]).to_string().as_bytes());
         Schedule::new(profile.to_string(), self.plan.job.and_then(|job| job.every))
     }

@@ -21,6 +21,7 @@ struct Machine {
     volume: tempfile::TempDir,
     programs: Mutex<VecDeque<&'static [&'static str]>>,
     runs: Mutex<usize>,
+    root_hash: Mutex<&'static str>,
 }
 
 impl Launcher for Machine {
@@ -46,7 +47,7 @@ impl Machine {
         let volume = tempfile::tempdir().unwrap();
         std::fs::create_dir(volume.path().join(AGENT_DIRECTORY)).unwrap();
         let programs = Mutex::new(programs.iter().copied().collect());
-        Arc::new(Self { volume, programs, runs: Mutex::default() })
+        Arc::new(Self { volume, programs, runs: Mutex::default(), root_hash: Mutex::new("first") })
     }
 
     async fn boot(self: &Arc<Self>, tables: &str) -> House {
@@ -58,6 +59,7 @@ impl Machine {
         let house = house_with(BootPhase::Running, false, plans, self.clone(), Arc::default());
         let facts = &house.registry.facts;
         facts.statements.attach(self.volume.path(), Authority::Gateway);
+        facts.node.report_root_hash(&lock(&self.root_hash));
         facts.set_volume_ready(true);
         let release = Arc::new(ReleaseProfile { service: "report".into(), text, ..Default::default() });
         let active = Active::unrevised(policy);
@@ -96,6 +98,29 @@ async fn a_monthly_job_does_not_repeat_at_every_boot() {
     let machine = Machine::new(&[]);
     assert_eq!(machine.runs_after_a_boot(MONTHLY).await, 1);
     assert_eq!(machine.runs_after_a_boot(MONTHLY).await, 1);
+}
+
+#[actix::test]
+async fn a_new_release_runs_its_job_once() {
+    let machine = Machine::new(&[]);
+    assert_eq!(machine.runs_after_a_boot(MONTHLY).await, 1);
+    *lock(&machine.root_hash) = "second";
+    assert_eq!(machine.runs_after_a_boot(MONTHLY).await, 2);
+    assert_eq!(machine.runs_after_a_boot(MONTHLY).await, 2);
+}
+
+#[actix::test]
+async fn a_requested_run_is_repeated_after_a_power_cut() {
+    let machine = Machine::new(&[SUCCEEDS, HANGS]);
+    let house = machine.boot(MONTHLY).await;
+    succeeded(&house).await;
+    house.registry.services.ask(RestartService { name: "report".into() }).await.unwrap().unwrap();
+    house.running("report").await;
+    // A power cut leaves the record as it is during the run.
+    let during_run = std::fs::read(machine.record()).unwrap();
+    house.stop_all().await;
+    std::fs::write(machine.record(), during_run).unwrap();
+    assert_eq!(machine.runs_after_a_boot(MONTHLY).await, 3);
 }
 
 #[actix::test]

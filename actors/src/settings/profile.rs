@@ -58,6 +58,7 @@ pub(super) struct ProfileReport {
     pub change: ProfileChange,
     pub detail: Option<String>,
     pub awaited: Option<Awaited>,
+    pub is_leaving: bool,
 }
 
 impl Shipped {
@@ -274,7 +275,16 @@ impl Profile {
         let (change, detail) = compared.as_ref().err().cloned().unwrap_or((ProfileChange::Waiting, None));
         let (service, stored) = (self.name().into(), self.stored.clone());
         let (active, awaited) = (self.active.clone(), self.awaited.take());
-        let report = ProfileReport { service, stored, active, sequence, change, detail, awaited };
+        let report = ProfileReport {
+            service,
+            stored,
+            active,
+            sequence,
+            change,
+            detail,
+            awaited,
+            is_leaving: self.is_leaving(),
+        };
         (report, compared.ok().map(|kind| Change { sequence, kind }))
     }
 

@@ -16,7 +16,7 @@ use super::kept::{Kept, Seeded, describe_network};
 use crate::describe;
 use crate::shared::facts::Facts;
 use crate::shared::ports::{BootPartition, Console};
-use crate::shared::state_file::StateFile;
+use crate::shared::state_file::{self, StateFile};
 use crate::shared::supervise::lock;
 
 pub(super) const KEPT_FILE: &str = "settings.json";
@@ -141,13 +141,22 @@ impl Files {
         for entry in std::fs::read_dir(self.root.join(AGENT_DIRECTORY)).map_err(|error| describe(&error))? {
             let name = entry.map_err(|error| describe(&error))?.file_name().to_string_lossy().into_owned();
             let service = name.strip_prefix("profile-").and_then(|rest| rest.strip_suffix(".json"));
-            if service.is_some_and(|service| !is_listed(service))
+            if let Some(service) = service.filter(|service| !is_listed(service))
                 && self.load::<Stored>(&name).approval.is_some()
             {
+                self.forget_job(service)?;
                 self.write(&name, &Stored::default())?;
             }
         }
         Ok(())
+    }
+
+    /// Deletes the record of a removed service's job, which a later service of that name must not continue.
+    pub fn forget_job(&self, service: &str) -> Result<(), String> {
+        match std::fs::remove_file(state_file::path(&self.root, &state_file::job_file(service))) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(describe(&error)),
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Writes a file, unless it is unchanged.

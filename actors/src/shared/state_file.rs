@@ -43,6 +43,11 @@ impl<T: Serialize + DeserializeOwned, Name: AsRef<str>> StateFile<T, Name> {
     }
 }
 
+/// The name of the file with a job's last run. The service writes it, and the settings actor deletes it.
+pub(crate) fn job_file(service: &str) -> String {
+    format!("job-{service}.json")
+}
+
 pub(crate) fn path(volume_root: &Path, name: &str) -> PathBuf {
     volume_root.join(AGENT_DIRECTORY).join(name)
 }

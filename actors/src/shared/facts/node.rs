@@ -28,6 +28,7 @@ struct Inner {
     identity: IdentityLayers,
     timeline: Timeline,
     enrolled_at: OnceLock<Instant>,
+    root_hash: OnceLock<String>,
     clock_fault: Mutex<Option<ClockFault>>,
     awaited_age_hours: Mutex<Option<u16>>,
 }
@@ -40,6 +41,7 @@ impl LocalNode {
             identity: IdentityLayers::default(),
             timeline: Timeline::default(),
             enrolled_at: OnceLock::default(),
+            root_hash: OnceLock::default(),
             clock_fault: Mutex::default(),
             awaited_age_hours: Mutex::default(),
         }))
@@ -112,6 +114,16 @@ impl LocalNode {
 
     pub fn report_clock_fault(&self, fault: Option<ClockFault>) {
         *lock(&self.0.clock_fault) = fault;
+    }
+
+    /// Returns the root hash of the running release.
+    pub(crate) fn root_hash(&self) -> Option<&str> {
+        self.0.root_hash.get().map(String::as_str)
+    }
+
+    /// The wiring calls this once, before it starts an actor.
+    pub fn report_root_hash(&self, root_hash: &str) {
+        self.0.root_hash.get_or_init(|| root_hash.into());
     }
 
     /// Returns the milestones of this boot, earliest first. A phase is listed by its name, at its beginning.
