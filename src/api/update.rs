@@ -65,7 +65,9 @@ fn explain_rollback(error: &RollbackRefused, phase: Phase) -> (ErrorCode, String
             return (ErrorCode::NodeNotRunning, format!("the node is {}, not running", phase.name()));
         }
         RollbackRefused::Unauthorized => ErrorCode::Forbidden,
-        RollbackRefused::Finalized(_) | RollbackRefused::NoTarget(_) => ErrorCode::NoRollbackTarget,
+        RollbackRefused::Finalized(_) | RollbackRefused::NoTarget(_) | RollbackRefused::Forked(_) => {
+            ErrorCode::NoRollbackTarget
+        }
         RollbackRefused::OtherRelease { .. }
         | RollbackRefused::Resharing
         | RollbackRefused::Denied(_)

@@ -34,7 +34,9 @@ pub enum RollbackRefused {
     Finalized(String),
     #[error("{0}; publish a fixed release")]
     NoTarget(String),
-    /// A write has failed, or a service's data is old or still arriving. The rollback can be tried again later.
+    #[error("{0}")]
+    Forked(String),
+    /// A write has failed. The rollback can be tried again later.
     #[error("{0}")]
     Write(String),
 }
@@ -53,7 +55,7 @@ impl UpdateActor {
             return Err(RollbackRefused::OtherRelease { runs: settings.version.clone(), named });
         }
         if let Some(why) = Record::bars_rollback(&settings.volume_root) {
-            return Err(RollbackRefused::NoTarget(why));
+            return Err(RollbackRefused::Forked(why));
         }
         if is_resharing(&inputs.keys) {
             return Err(RollbackRefused::Resharing);

@@ -164,9 +164,9 @@ codes! {
     /// The rollout of this release is stopped or in doubt.
     ReleaseStopped = "release_stopped", 409, Failed,
         "`orama node update` shows why; try again when that is resolved";
-    /// The feature needs a finalized release on every node.
+    /// The enrolling machine runs a release before the one that the cluster has finalized.
     NotFinalized = "not_finalized", 409, Failed,
-        "`orama status` shows when the release will be finalized; try again then";
+        "flash the machine with the current image, and enroll it again";
     /// The registry was restored from a backup, and may be out of date.
     RegistryRestored = "registry_restored", 409, Failed,
         "see `orama status`, and try again when the nodes agree with the registry";

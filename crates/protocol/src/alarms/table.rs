@@ -323,10 +323,6 @@ alarms! {
     AlarmName::SETTINGS = "settings", "docs/operate/settings.md#what-can-go-wrong",
         "it uses all of them",
         "see `orama config status`";
-    /// After an update, the node could not import the previous release's settings.
-    AlarmName::SETTINGS_IMPORT = "settings-import", "docs/operate/settings.md",
-        "a day has passed",
-        "compare `orama config status` with what you had, and apply what differs";
     /// The network of the seed or config drive cannot be applied, so the node tries DHCP.
     AlarmName::NETWORK_FALLBACK = "network-fallback", "docs/reference/network.md#when-a-seeds-network-fails",
         "it applies, or is replaced",
