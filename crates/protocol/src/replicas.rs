@@ -66,7 +66,7 @@ pub enum Replica {
     Running(ReplicaState),
     /// The node is up, but it is locked, or the service is not running.
     Down,
-    /// The service cannot report on its replica, as in releases before this command.
+    /// The service's answer is no report on its replica.
     Unsupported,
     Unreachable,
     /// It has left the cluster, and was not asked.

@@ -86,7 +86,7 @@ pub fn describe(replica: &Replica) -> &'static str {
     match replica {
         Replica::Running(_) => "running",
         Replica::Down => "locked or stopped",
-        Replica::Unsupported => "older release",
+        Replica::Unsupported => "no report",
         Replica::Unreachable => "unreachable",
         Replica::Removed => "removed",
     }

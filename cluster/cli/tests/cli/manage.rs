@@ -178,7 +178,7 @@ fn logs(excerpts: &str) -> Answer {
 fn logs_of_one_service_come_bare_and_of_several_with_headings() {
     let gateway = FakeGateway::start(|request, _| {
         if request.line.contains("service=") {
-            logs(r#"{"rqlite":{"text":"one\ntwo\n"}}"#)
+            logs(r#"{"rqlite":{"text":"one\ntwo\u001b[31m\n"}}"#)
         } else {
             logs(r#"{"agent":{"text":"a\n"},"rqlite":{"text":"r\n"}}"#)
         }

@@ -29,7 +29,7 @@ impl fmt::Display for NoRecovery {
             }
             Self::CanReturn(waiting) => write!(out, "quorum returns without loss with {}", listed(waiting)),
             Self::NoCopy => write!(out, "no running survivor has its data"),
-            Self::Unsupported(node_id) => write!(out, "the release of {node_id} does not support it"),
+            Self::Unsupported(node_id) => write!(out, "the report of the replica on {node_id} is unreadable"),
         }
     }
 }

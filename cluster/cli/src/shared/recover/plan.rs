@@ -103,6 +103,15 @@ impl<'a> Plan<'a> {
         lost.extend(all_that_are(survey, &Replica::Removed));
         let groups: Vec<_> =
             survey.groups.iter().map(|group| (group, group.recovery(&lost, survey.now))).collect();
+        for (_, plan) in &groups {
+            if let Err(why @ NoRecovery::Unsupported(_)) = plan {
+                return Err(refuse(
+                    Exit::Failed,
+                    &why.to_string(),
+                    "restart its service, or name it with --lost",
+                ));
+            }
+        }
         let recovers = groups.iter().any(|(_, plan)| plan.is_ok());
         for (group, _) in groups.iter().filter(|(_, plan)| recovers && plan.is_err()) {
             if let Some(node_id) = lost.iter().find(|node_id| group.depends_on(node_id)) {
