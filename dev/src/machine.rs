@@ -85,7 +85,7 @@ impl Machine {
         devices.attach_root(&self.disk, entry.slot)?;
         let folder = self.disk.with_file_name("");
         let cgroup = Cgroup::create(&folder)?;
-        let mut init = self.agent(&entry.root_hash, cli)?;
+        let mut init = self.agent(&orama_slots::cmdline::parse(&entry.command_line)?.root_hash, cli)?;
         init.env_clear().stdin(Stdio::null()).args(["boot", "--command-line", &entry.command_line]);
         init.arg("--folder").arg(folder).arg("--cgroup").arg(cgroup.path());
         init.args(devices.paths().flat_map(|path| [Path::new("--device"), path]));

@@ -12,7 +12,6 @@ use crate::Failure;
 
 pub struct Entry {
     pub slot: Slot,
-    pub root_hash: String,
     pub command_line: String,
     /// Its name after this try, if its tries are counted.
     pub counted: Option<String>,
@@ -28,8 +27,7 @@ pub fn choose(disk: &BootDisk) -> Result<Entry, Failure> {
     let root = root.ok_or_else(|| format!("{} names no root file system", file.name))?;
     let counted = count_try(&mut esp, file)?;
     let command_line = format!("orama.verity={}:{}:{}", root.root_hash, root.salt, root.data_blocks);
-    let slot = verity::find_slot(disk, &root)?;
-    Ok(Entry { slot, root_hash: root.root_hash, command_line, counted })
+    Ok(Entry { slot: verity::find_slot(disk, &root)?, command_line, counted })
 }
 
 /// Renames the entry for this try. A power cut during an earlier rename may have left the new name taken, and then

@@ -80,7 +80,7 @@ fn screen() -> Result<Arc<Screen>, Failure> {
 
 fn run(screen: &Arc<Screen>) -> Result<End, Failure> {
     let disk = orama_sim::image::boot_disk();
-    let loader::Entry { slot, command_line, counted, .. } = loader::choose(&disk)?;
+    let loader::Entry { slot, command_line, counted } = loader::choose(&disk)?;
     let (root, mut block) = (cmdline::parse(&command_line)?, vec![0; VERITY_BLOCK_BYTES as usize]);
     File::open(disk.rootfs(slot))?.read_exact_at(&mut block, 0)?;
     let os_release = str::from_utf8(&block)?.trim_end_matches('\0').to_owned();
