@@ -189,13 +189,18 @@ async fn a_power_cut_during_a_removal_leaves_no_credential() {
     node.stores("hunter2").await;
     let stored = |node: &Node| node.volume.path().join("agent/profile-shop.json");
     let before = fs::read(stored(&node)).unwrap();
+    let job = |node: &Node| node.volume.path().join("agent/job-shop.json");
+    fs::write(job(&node), "{}").unwrap();
     node.hears("", &[], SIGNER).await;
     node.loses("shop").await;
-    // The power failed after the new settings were stored, and before this file was cleared.
+    assert!(!job(&node).exists());
+    // The power failed after the new settings were stored, and before these files were cleared.
     fs::write(stored(&node), before).unwrap();
+    fs::write(job(&node), "{}").unwrap();
 
     let rebooted = node.reboot((2001, SIGNER)).await;
     assert!(!fs::read_to_string(stored(&rebooted)).unwrap().contains("hunter2"));
+    assert!(!job(&rebooted).exists());
     futures_util::future::join(node.house.stop_all(), rebooted.house.stop_all()).await;
 }
 

@@ -153,6 +153,13 @@ fn a_finished_recovery_changes_nothing_and_does_not_hide_a_later_outage() {
 }
 
 #[test]
+fn a_survivor_whose_report_is_unreadable_stops_a_recovery() {
+    let (ran, changed) = cluster(with(without_quorum(), 2, Replica::Unsupported), &[3, 4]).recover(&[]);
+    let is_named = ran.err.contains("node-10.0.0.2 is unreadable") && ran.err.contains("name it with --lost");
+    assert!(ran.code == 1 && is_named && changed.is_empty(), "{ran:?} {changed:?}");
+}
+
+#[test]
 fn a_worker_without_a_replica_can_be_kept_but_a_stranger_cannot() {
     let mut group = with(without_quorum(), 5, Replica::Unreachable);
     group.replicas.remove(&id(3));
