@@ -59,7 +59,7 @@ impl AgentLog {
     }
 
     /// Inserts the latest lines of earlier boots before those of this boot, until the ring is half full.
-    pub fn precede<'a>(&self, earlier: impl DoubleEndedIterator<Item = &'a str>) {
+    pub(crate) fn precede<'a>(&self, earlier: impl DoubleEndedIterator<Item = &'a str>) {
         let mut ring = self.lock();
         let room = LINES / 2 - ring.lines.len().min(LINES / 2);
         for line in earlier.rev().take(room) {

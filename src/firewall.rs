@@ -168,7 +168,7 @@ impl Firewall {
 
     /// Opens WireGuard's port in place of any earlier one, as the gateway may choose another port than the
     /// image.
-    pub fn open_wireguard(&self, port: u16) -> Result<(), FirewallError> {
+    pub(crate) fn open_wireguard(&self, port: u16) -> Result<(), FirewallError> {
         self.change(|Filter { entries, .. }| {
             entries.retain(|entry| !matches!(entry.opening, Opening::Wireguard(_)));
             // This rule goes first, because most packets are WireGuard's.

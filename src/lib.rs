@@ -4,7 +4,7 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
 pub mod agent_log;
-pub mod api;
+mod api;
 mod clock;
 pub mod console;
 pub mod diagnosis;
@@ -17,7 +17,7 @@ mod own_networks;
 pub mod pid1;
 pub mod platform;
 pub mod ports;
-pub mod roster;
+mod roster;
 mod seed;
 mod settings;
 pub mod shipping;

@@ -1,7 +1,7 @@
 //! The duties of PID 1: the first mounts, kernel settings, reaping orphans, the watchdog and the final sync.
 //! The boot actor decides when to reboot; these modules only carry it out.
 
-pub mod button;
+pub(crate) mod button;
 pub mod hardening;
 pub mod memory;
 pub mod mounts;

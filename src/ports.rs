@@ -103,7 +103,7 @@ impl Wireguard {
     }
 
     /// Runs `work` and returns its result, unless the interface is up or coming up.
-    pub fn while_down<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+    pub(crate) fn while_down<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
         let interface = self.interface.try_lock().ok()?;
         interface.is_none().then(work)
     }

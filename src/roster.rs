@@ -1,7 +1,6 @@
 //! Loads the profiles of this image's services. A service whose profile is invalid stays down and reports
 //! why, and one bad file never affects another service.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use orama_actors::service::ServicePlan;
@@ -11,12 +10,6 @@ use orama_actors::shared::facts::Facts;
 use orama_policy::{Loaded, Policy};
 use orama_protocol::profiles::ReleaseProfile;
 use orama_release::Trust;
-
-/// Loads the profiles in `folder`, and raises an alarm for each invalid one. It fails only if the folder
-/// cannot be listed.
-pub fn load(folder: &Path, facts: &Facts) -> std::io::Result<(Vec<Arc<Policy>>, Roster)> {
-    Ok(of(&orama_policy::load_dir(folder)?, facts))
-}
 
 /// Pairs each profile with what its revisions are verified against: its text, the syscall sets, and the
 /// release signers in `trust`.
@@ -34,6 +27,7 @@ pub(crate) fn shipped(mut loaded: Loaded, trust: Option<&Trust>) -> Vec<Shipped>
     shipped.collect()
 }
 
+/// Plans the services that have a valid profile, and raises an alarm for each invalid one.
 pub(crate) fn of(loaded: &Loaded, facts: &Facts) -> (Vec<Arc<Policy>>, Roster) {
     let policies: Vec<Arc<Policy>> = loaded.policies.iter().cloned().map(Arc::new).collect();
     let refused = loaded.refused.iter().cloned().map(|refused| {
@@ -123,7 +117,7 @@ mod tests {
     #[actix_web::test]
     async fn every_kind_of_bad_file_takes_only_its_own_service_down() {
         let folder = tempfile::tempdir().unwrap();
-        let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("policies");
+        let shipped = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("policies");
         fs::create_dir(folder.path().join("sets")).unwrap();
         for place in ["", "sets"] {
             for entry in fs::read_dir(shipped.join(place)).unwrap() {
@@ -138,7 +132,7 @@ mod tests {
         }
         fs::create_dir(folder.path().join("folder.toml")).unwrap();
         let registry = ActorRegistry::default();
-        let (policies, roster) = load(folder.path(), &registry.facts).unwrap();
+        let (policies, roster) = of(&orama_policy::load_dir(folder.path()).unwrap(), &registry.facts);
         assert_eq!(roster.plans.len(), 8, "all that we ship load: {:?}", roster.refused);
         let launcher = SandboxLauncher::new(policies, registry.facts.clone(), folder.path().into()).unwrap();
         let launch = LaunchThread::start(Arc::new(launcher), folder.path()).unwrap();

@@ -32,7 +32,7 @@ use execute::withdraw_shares;
 crate::shared::facts::claim_publisher!(Boot);
 
 /// How long the volume may take to close, once the services have stopped, before the node goes down anyway.
-pub const CLOSE_DOWN_TIMEOUT: Duration = Duration::from_secs(45);
+pub(crate) const CLOSE_DOWN_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Clone)]
 pub struct Links {

@@ -288,7 +288,7 @@ impl HeldShares {
     async fn know_operators(&self) -> Result<(), HeldProblem> {
         let volume = Arc::clone(&self.0.volume);
         let digest = orama_runtime::blocking(move || {
-            crate::secrets::agent_token(volume.root()).map(|token| token.operator_sha256())
+            crate::shared::keyring::agent_token(volume.root()).map(|token| token.operator_sha256())
         });
         let digest = digest.await.map_err(|_| HeldProblem::Panicked)?.map_err(HeldProblem::Files)?;
         self.change(move |held| {

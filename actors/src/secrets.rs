@@ -36,7 +36,7 @@ use crate::shared::facts::{
     AlarmBook, ClusterMembership, Facts, LocalNode, ServicePlacement, ServiceProfiles, ServiceStates,
     Statements,
 };
-pub use crate::shared::keyring::{self as store, agent_token, credentials, provision};
+use crate::shared::keyring as store;
 use crate::shared::roles::NodeRoles;
 pub use crate::shared::roles::of_service;
 use crate::shared::socket::line_of;
@@ -174,7 +174,7 @@ impl SecretsActor {
                 let saved = store::save(volume_root, &keyring);
                 // A write can fail after its rename, so reread the file to learn which secrets are in use.
                 keyring = store::load(volume_root)?;
-                inputs.node.publish_keyring_token(PUBLISHER, &agent_token(volume_root)?);
+                inputs.node.publish_keyring_token(PUBLISHER, &store::agent_token(volume_root)?);
                 let outdated = restart::affected(
                     &inputs.profiles,
                     &inputs.placement,
@@ -311,7 +311,9 @@ impl Handler<Settle> for SecretsActor {
             let read = this.with_keyring(|keyring, Node { inputs, volume_root, id, rotation }| {
                 store::tidy(volume_root)?;
                 let tokens = match keyring.current.token() {
-                    Some(_) => Some((agent_token(volume_root)?, Vault::at(volume_root).agent_token()?)),
+                    Some(_) => {
+                        Some((store::agent_token(volume_root)?, Vault::at(volume_root).agent_token()?))
+                    }
                     None => None,
                 };
                 Ok(((machine::need(keyring, rotation, inputs.roles.entitlement(id)), tokens), false))

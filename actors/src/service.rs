@@ -30,7 +30,7 @@ mod handover;
 mod job;
 pub mod launch;
 pub mod machine;
-pub mod notify;
+pub(crate) mod notify;
 mod plan;
 pub mod probe;
 pub mod programs;

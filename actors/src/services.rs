@@ -31,7 +31,7 @@ use crate::shared::ports::Console;
 use crate::shared::supervise::{GaveUp, Link, Outlet, RestartBook};
 
 mod aside;
-pub mod order;
+pub(crate) mod order;
 mod stop;
 mod supervised;
 mod table;

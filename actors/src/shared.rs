@@ -16,11 +16,11 @@ pub mod refusals;
 pub(crate) mod run;
 
 // Who belongs to the cluster, and with which secrets.
-pub mod admission;
+pub(crate) mod admission;
 pub mod keyring;
 pub mod roles;
 pub mod seed;
 
 // Clients of other nodes and of their guardians.
 pub(crate) mod peers;
-pub mod shares;
+pub(crate) mod shares;

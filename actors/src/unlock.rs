@@ -351,7 +351,7 @@ fn mount(
     let vault = Vault::at(volume.root());
     let mac_key = vault.mac_key().map_err(MountProblem::Files)?;
     let genuine = sealed.verify(&mac_key).map_err(MountProblem::Edited);
-    let token = crate::secrets::agent_token(volume.root()).map_err(MountProblem::Files)?;
+    let token = crate::shared::keyring::agent_token(volume.root()).map_err(MountProblem::Files)?;
     let genuine = genuine.and_then(|()| held_is_genuine(volume, &mac_key));
     if let (Some(kept), Ok(())) = (recovered, &genuine)
         && let Err(error) = vault.write_recovered_key(&kept.key, kept.generation)

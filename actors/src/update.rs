@@ -40,7 +40,7 @@ mod machine;
 #[cfg(test)]
 mod machine_tests;
 mod memory;
-pub mod readiness;
+pub(crate) mod readiness;
 mod redirect;
 mod rollback;
 mod select;

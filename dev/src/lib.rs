@@ -11,7 +11,7 @@ mod image_cluster;
 mod launcher;
 mod loopback;
 mod machine;
-pub mod node;
+mod node;
 mod place;
 mod segment;
 mod unprivileged;

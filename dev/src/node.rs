@@ -54,7 +54,7 @@ pub fn boot_id() -> Result<String, Failure> {
     Ok(std::fs::read_to_string("/proc/sys/kernel/random/uuid")?.trim().to_owned())
 }
 
-pub fn host_clock() -> watch::Receiver<String> {
+pub(crate) fn host_clock() -> watch::Receiver<String> {
     watch::channel("that of this machine".into()).1
 }
 

@@ -62,7 +62,7 @@ impl Gate {
     }
 
     /// Like [`Gate::admit`], but also rejects a token that allows only reads.
-    pub fn admit_change(&self, request: &HttpRequest) -> Result<(), Rejection> {
+    pub(crate) fn admit_change(&self, request: &HttpRequest) -> Result<(), Rejection> {
         permit_change(self.admit(request)?)
     }
 }

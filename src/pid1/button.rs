@@ -20,7 +20,7 @@ const POWER_DOWN: [u8; 8] = [1, 0, 116, 0, 1, 0, 0, 0];
 
 /// Returns when the button is pressed on any event device that is in `folder` now. A machine may have two
 /// power buttons.
-pub async fn pressed(folder: &Path) -> io::Result<()> {
+pub(crate) async fn pressed(folder: &Path) -> io::Result<()> {
     let mut devices = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;

@@ -11,7 +11,7 @@ use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::Pid;
 
 /// The time between two scans. The code that started a child has this long to reap it.
-pub const SCAN_EVERY: Duration = Duration::from_secs(2);
+pub(crate) const SCAN_EVERY: Duration = Duration::from_secs(2);
 
 /// A zombie, told apart from a later process with the same number by its start time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -11,13 +11,13 @@ pub fn step(seconds: f64) -> nix::Result<()> {
 
 /// Slews the clock by `seconds`, at half a millisecond per second. It replaces what remains of an earlier
 /// slew.
-pub fn slew(seconds: f64) -> nix::Result<()> {
+pub(crate) fn slew(seconds: f64) -> nix::Result<()> {
     adjust(libc::ADJ_OFFSET_SINGLESHOT, (seconds * 1e6) as i64)
 }
 
 /// Marks the clock as synchronized. The kernel then copies it to the hardware clock, so that a boot without a
 /// time server starts with the right time.
-pub fn mark_synchronized() -> nix::Result<()> {
+pub(crate) fn mark_synchronized() -> nix::Result<()> {
     adjust(libc::ADJ_STATUS | libc::ADJ_MAXERROR, 0)
 }
 

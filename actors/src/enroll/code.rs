@@ -23,7 +23,7 @@ pub fn registration_code() -> Result<String, getrandom::Error> {
 }
 
 /// Returns 20 random lowercase hex characters (80 bits).
-pub fn sealed_push_code() -> Result<String, getrandom::Error> {
+pub(crate) fn sealed_push_code() -> Result<String, getrandom::Error> {
     let mut random = [0_u8; SEALED_CODE_BYTES];
     orama_runtime::fill_random(&mut random)?;
     Ok(base16ct::lower::encode_string(&random))

@@ -76,7 +76,7 @@ pub enum GenesisProblem {
 
 impl GenesisProblem {
     /// Returns whether the request lacks valid authorization by the owner, as opposed to being malformed.
-    pub fn is_unauthorized(&self) -> bool {
+    pub(crate) fn is_unauthorized(&self) -> bool {
         match self {
             Self::Signature(_)
             | Self::Recover(_)

@@ -19,7 +19,7 @@ use crate::wg::{GetWireguard, WgActor};
 const SKEW_LIMIT: Duration = Duration::from_secs(300);
 /// The smallest usable data partition. The agent reserves a quarter of a small volume for its logs and a
 /// release's pieces, and each service needs 16 MiB to start.
-pub const DATA_BYTES_MIN: u64 = 128 << 20;
+pub(crate) const DATA_BYTES_MIN: u64 = 128 << 20;
 /// The memory assumed per service. The eight shipped services and the kernel use about 450 MiB when idle.
 const MEMORY_PER_SERVICE_BYTES: u64 = 64 << 20;
 /// How long to wait for the first handshake. WireGuard retries a handshake every 5 s.

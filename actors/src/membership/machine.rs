@@ -133,7 +133,7 @@ pub(super) struct State {
 
 impl State {
     /// Makes the next round review the group's members.
-    pub fn review_configuration(&mut self) {
+    pub(crate) fn review_configuration(&mut self) {
         self.configuration.review = configuration::Review::Now;
     }
 
@@ -143,7 +143,7 @@ impl State {
     }
 
     /// Notes that an action failed, so that no later step assumes that its write is on the disk.
-    pub fn action_failed(&mut self) {
+    pub(crate) fn action_failed(&mut self) {
         self.recovery = None;
         self.configuration.withdraw_mark();
     }

@@ -87,7 +87,7 @@ pub enum Wall {
 
 impl Wall {
     /// Returns whether the service cannot serve clients while this condition lasts.
-    pub fn stops_serving(&self) -> bool {
+    pub(crate) fn stops_serving(&self) -> bool {
         matches!(self, Self::Disk { .. } | Self::Paused)
     }
 

@@ -115,18 +115,18 @@ impl Seat {
     }
 
     /// Returns whether the service is meant to join a group, and has not been ready in it yet.
-    pub fn is_joining(&self) -> bool {
+    pub(crate) fn is_joining(&self) -> bool {
         !self.has_joined() && self.joining.exists()
     }
 
     /// Returns whether the group may count this node as a member. It does so from the join on, before the
     /// service is ready.
-    pub fn may_be_member(&self) -> bool {
+    pub(crate) fn may_be_member(&self) -> bool {
         self.has_joined() || self.joining.exists() && !self.left.exists()
     }
 
     /// Records that the group has removed this node. If the service is started again, it joins as `part`.
-    pub fn set_left(&self, part: JoinAs) -> Result<(), VaultError> {
+    pub(crate) fn set_left(&self, part: JoinAs) -> Result<(), VaultError> {
         write_atomically(&self.left, b"", 0o600)?;
         self.join_as(part)
     }
@@ -143,11 +143,6 @@ impl Seat {
         std::fs::remove_file(&self.joining)
             .and_then(|()| std::fs::File::open(self.joining.with_file_name(""))?.sync_all())
             .map_err(|source| VaultError::Write { path: self.joining.display().to_string(), source })
-    }
-
-    /// Makes the service join again at its next start, as a voter.
-    pub fn join_as_voter(&self) -> Result<(), VaultError> {
-        self.join_as(JoinAs::Voter)
     }
 
     /// Makes the service join again at its next start, as `part`.
@@ -188,7 +183,7 @@ mod tests {
             assert_eq!(joins(service, None), Some(part));
             seat(service).set_joined().unwrap();
             assert_eq!(joins(service, Some(part)), None);
-            seat(service).join_as_voter().unwrap();
+            seat(service).join_as(JoinAs::Voter).unwrap();
             assert_eq!(joins(service, None), Some(JoinAs::Voter));
             seat(service).set_left(part).unwrap();
             assert!(!seat(service).may_be_member());

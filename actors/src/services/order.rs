@@ -12,7 +12,7 @@ pub struct Node {
 /// Returns the services that have not been told to start and whose dependencies have all settled. A
 /// dependency that is missing from `settled` (its profile was rejected, or this image lacks it) is not waited
 /// for.
-pub fn may_start(
+pub(crate) fn may_start(
     order: &[Node],
     requested: &BTreeSet<String>,
     settled: &BTreeMap<String, bool>,
@@ -27,7 +27,7 @@ pub fn may_start(
 
 /// Returns the groups in which services stop: the groups in order, and each group's services in parallel.
 /// This reverses the start, so no service stops before those that start after it.
-pub fn stop_groups(order: &[Node]) -> Vec<Vec<String>> {
+pub(crate) fn stop_groups(order: &[Node]) -> Vec<Vec<String>> {
     let mut left: Vec<&Node> = order.iter().collect();
     let mut groups = Vec::new();
     while !left.is_empty() {

@@ -65,7 +65,7 @@ impl Door {
 
     /// Adds the header's successions and its checkpoint of removed machines to the rules.
     #[must_use]
-    pub fn remembering(self, state: &EarlyState) -> Self {
+    pub(crate) fn remembering(self, state: &EarlyState) -> Self {
         let owner = owner_of(self.authority.wallet(), state);
         Self { removed: Checkpoint { removed: state.removed.clone() }, ..self }.owned_by(owner)
     }
@@ -80,7 +80,7 @@ impl Door {
 
     /// Bans these machines permanently. If the header has no room for all dismissals, the oldest move to the
     /// checkpoint, which keeps only a key prefix and voids the invites that may exist for their IDs.
-    pub fn shut_for(&mut self, machines: Vec<Dismissed>) {
+    pub(crate) fn shut_for(&mut self, machines: Vec<Dismissed>) {
         self.dismissed.extend(machines);
         let now = orama_runtime::unix_seconds();
         let excess = self.dismissed.len().saturating_sub(PEERS_MAX);
@@ -125,7 +125,7 @@ impl Door {
     }
 
     /// Returns whether the peer has exactly one address, and is admitted as the node of that address.
-    pub fn admits_peer(&self, peer: &PeerConfig, signature: Option<&str>) -> bool {
+    pub(crate) fn admits_peer(&self, peer: &PeerConfig, signature: Option<&str>) -> bool {
         match peer.allowed_ips[..] {
             [address] if address.prefix_len() == 32 => {
                 self.admits(&node_id(address.addr()), peer.public_key, signature)
@@ -135,14 +135,14 @@ impl Door {
     }
 
     /// Returns whether `signature` is the owner's dismissal of this node ID with this key.
-    pub fn dismisses(&self, node_id: &str, key: PublicKey, signature: Option<&str>) -> bool {
+    pub(crate) fn dismisses(&self, node_id: &str, key: PublicKey, signature: Option<&str>) -> bool {
         let machine = self.machine(node_id, key).zip(signature);
         machine.is_some_and(|((machine, owner), signature)| Dismissal(machine).is_signed(signature, owner))
     }
 
     /// Returns whether this pair of node ID and key is dismissed. Another machine may take over the ID, and
     /// the same machine may join under another ID.
-    pub fn has_dismissed(&self, node_id: &str, key: PublicKey) -> bool {
+    pub(crate) fn has_dismissed(&self, node_id: &str, key: PublicKey) -> bool {
         let key = key.to_string();
         self.dismissed.iter().any(|machine| machine.node_id == node_id && machine.public_key == key)
     }

@@ -65,7 +65,7 @@ use crate::shared::lifecycle::machine::Phase;
 use crate::shared::refusals::RefusalBook;
 
 /// The maximum number of alarms. Later ones are dropped, because the earliest are the most useful.
-pub const ALARMS_MAX: usize = 64;
+pub(crate) const ALARMS_MAX: usize = 64;
 
 /// A handle to each subject; all clones see the same facts.
 #[derive(Clone)]

@@ -3,7 +3,7 @@
 //! a request.
 
 pub mod durable;
-pub mod output;
+pub(crate) mod output;
 pub mod search;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,9 +20,9 @@ use self::search::{Filter, Opened, Retained};
 use crate::shared::supervise::lock;
 
 /// The size in bytes at which a log is rotated. Two files of this size are kept per service.
-pub const ROTATE_BYTES: u64 = 1 << 20;
+pub(crate) const ROTATE_BYTES: u64 = 1 << 20;
 /// The most bytes read from a pipe at once. It equals the kernel's pipe buffer.
-pub const READ_BYTES: usize = 64 * 1024;
+pub(crate) const READ_BYTES: usize = 64 * 1024;
 /// The most bytes that [`tail`] returns, and that are kept of a log written before the unlock.
 pub const TAIL_BYTES: usize = 96 * 1024;
 
@@ -37,7 +37,7 @@ const TIME_BYTES: usize = 25;
 pub type Tap = Box<dyn Fn(&str, &[u8]) + Send + Sync>;
 
 /// Returns `<logs>/<service>.log`.
-pub fn log_path(logs: &Path, service: &str) -> PathBuf {
+pub(crate) fn log_path(logs: &Path, service: &str) -> PathBuf {
     logs.join(format!("{service}.log"))
 }
 
@@ -196,7 +196,7 @@ impl Logs {
 
     /// Runs [`Self::note`] on the blocking thread pool. A line that cannot be written is dropped, as the
     /// service's own output is.
-    pub async fn note_soon(&self, service: &str, text: &str) {
+    pub(crate) async fn note_soon(&self, service: &str, text: &str) {
         let (logs, service, text) = (self.clone(), service.to_owned(), text.to_owned());
         let _ = orama_runtime::blocking(move || logs.note(&service, &text)).await;
     }

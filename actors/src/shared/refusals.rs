@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::shared::logs::Logs;
 use crate::shared::supervise::lock;
 
-pub mod ledger;
+pub(crate) mod ledger;
 
 use ledger::{Kind, Ledger, News, Page};
 
@@ -128,13 +128,13 @@ impl RefusalBook {
 
     /// Clears the last kill and the first blocked call. Call it before each start of the service, so that
     /// [`RefusalBook::last_kill`] refers to the current run.
-    pub fn forget_kill(&self, service: &str) {
+    pub(crate) fn forget_kill(&self, service: &str) {
         lock(&self.0.ledger).forget_kill(service);
     }
 
     /// Returns the last call for which a process of the service was killed, since
     /// [`RefusalBook::forget_kill`].
-    pub fn last_kill(&self, service: &str) -> Option<Kill> {
+    pub(crate) fn last_kill(&self, service: &str) -> Option<Kill> {
         let ledger = lock(&self.0.ledger);
         let call = ledger.page(service)?.last_kill()?;
         let by = match self.rule(service, call) {

@@ -173,7 +173,8 @@ impl NodeRoles {
         Some(self.for_role(node_id, role))
     }
 
-    /// See [`entitlement_of`].
+    /// Returns the secrets that another node may be granted. Returns `None` unless `wireguard` is that node's
+    /// key, the node is not leaving, and its admission is valid where the owner admits nodes.
     pub fn entitlement_of(&self, node_id: &str, wireguard: &str) -> Option<Entitlement> {
         let roles = self.decided();
         let role = {
@@ -214,12 +215,6 @@ pub fn of_service(
 /// still needs its current secrets to leave a Raft group.
 pub fn entitlement(facts: &Facts, node_id: &str) -> Option<Entitlement> {
     NodeRoles::from(facts).entitlement(node_id)
-}
-
-/// Returns the secrets that another node may be granted. Returns `None` unless `wireguard` is that node's
-/// key, the node is not leaving, and its admission is valid where the owner admits nodes.
-pub fn entitlement_of(facts: &Facts, node_id: &str, wireguard: &str) -> Option<Entitlement> {
-    NodeRoles::from(facts).entitlement_of(node_id, wireguard)
 }
 
 /// Parses the credentials that a worker gets at enrollment in place of the cluster secret.

@@ -19,7 +19,7 @@ pub const INTENSITY: Intensity = Intensity { restarts: 5, within: Duration::from
 
 /// The mailbox capacity of every actor. Messages come from the HTTP handlers (one worker, at most 64
 /// connections) and from a dozen other actors, so no sender has to wait.
-pub const MAILBOX: usize = 128;
+pub(crate) const MAILBOX: usize = 128;
 
 /// The pause before an actor that did not answer is asked again.
 const ASK_AGAIN: Duration = Duration::from_millis(250);
@@ -222,7 +222,7 @@ where
 
 /// Like [`supervise`], but never gives up. An actor that keeps failing is reported in `book`, and restarted
 /// with back-off.
-pub fn supervise_forever<A: Actor<Context = Context<A>>>(
+pub(crate) fn supervise_forever<A: Actor<Context = Context<A>>>(
     name: &str,
     link: &Link<A>,
     book: &RestartBook,

@@ -355,7 +355,7 @@ fn write_files(volume: &dyn DataVolume, setup: &NodeSetup, mac_key: &MacKey) -> 
         vault.write_mac_key(mac_key)?;
         vault.write_agent_token(&setup.agent_token)?;
         match crate::shared::roles::worker_credentials(setup.cluster_secret.expose()) {
-            Some(credentials) => crate::secrets::provision(volume.root(), &credentials),
+            Some(credentials) => crate::shared::keyring::provision(volume.root(), &credentials),
             None => vault.write_cluster_secret(setup.cluster_secret.expose()),
         }
     };

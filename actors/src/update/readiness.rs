@@ -10,7 +10,6 @@ use orama_protocol::update::Serving;
 use crate::shared::facts::{Facts, LocalNode};
 use crate::shared::peers;
 
-pub const PATH: &str = READINESS.path;
 /// The most peers that are asked. This is enough to find one on which a service is ready.
 const NODES_MAX: usize = 16;
 
@@ -26,11 +25,6 @@ pub fn of(facts: &Facts) -> BTreeMap<String, Serving> {
 }
 
 /// Returns, for each of `services`, its state on each of the other nodes.
-pub async fn of_peers(facts: &Facts, services: &[String]) -> BTreeMap<String, Vec<Serving>> {
-    ask_peers(&facts.node, services).await
-}
-
-/// Like [`of_peers`], with only the subjects that it needs.
 pub(crate) async fn ask_peers(node: &LocalNode, services: &[String]) -> BTreeMap<String, Vec<Serving>> {
     let now = node.get();
     let members =

@@ -74,7 +74,7 @@ impl Store {
         serde_json::from_slice(&bytes).ok()
     }
 
-    pub fn set_latest(&self, latest: &Latest) -> io::Result<()> {
+    pub(crate) fn set_latest(&self, latest: &Latest) -> io::Result<()> {
         self.write(LATEST, &serde_json::to_vec(latest)?)
     }
 

@@ -141,7 +141,8 @@ impl Machine {
         assert_eq!(running.header().first_token_sha256, Some(self.first_token));
         assert_eq!(running.facts.secrets.first_token().unwrap().digest, self.first_token);
         assert!(!running.volume.root().join("agent/cluster.secret").exists());
-        let operator = secrets::agent_token(running.volume.root()).unwrap().operator_sha256();
+        let operator =
+            orama_actors::shared::keyring::agent_token(running.volume.root()).unwrap().operator_sha256();
         let held =
             || running.volume.read_held().unwrap().and_then(|(held, _)| held.operator_sha256().copied());
         until("the guardian has the new token", || held() == Some(operator)).await;
@@ -235,9 +236,9 @@ async fn a_node_that_the_rotation_omits_gets_passwords_only_once_it_holds_the_ne
         // rotation.
         let credentials = match is_worker {
             true => Credentials::for_worker(secret.expose(), &id, &Default::default()).unwrap(),
-            false => secrets::credentials(first.volume.root()).unwrap(),
+            false => orama_actors::shared::keyring::credentials(first.volume.root()).unwrap(),
         };
-        secrets::provision(second.volume.root(), &credentials).unwrap();
+        orama_actors::shared::keyring::provision(second.volume.root(), &credentials).unwrap();
         until("it has proven that", is_asked).await;
     }
 }

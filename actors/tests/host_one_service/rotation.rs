@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use orama_actors::secrets::{self, store};
+use orama_actors::shared::keyring as store;
 use orama_config::grant::{self, Credentials, Keyring};
 use orama_policy::ClusterSecret;
 use orama_volume::vault::{AGENT_DIRECTORY, Vault};
@@ -66,7 +66,7 @@ async fn a_pin_keeps_its_peer_through_a_rotation_and_the_swarm_forms_again() {
     let new = Credentials::of_cluster(&rotated());
     for cluster in [&pins, &files] {
         cluster.stop(1);
-        [1, 2].iter().for_each(|node| secrets::provision(&cluster.volume(*node), &new).unwrap());
+        [1, 2].iter().for_each(|node| store::provision(&cluster.volume(*node), &new).unwrap());
     }
     for node in [1, 2] {
         ipfs::join([&files, &pins], node, &[1, 2]).await;

@@ -14,7 +14,7 @@ use crate::settings::extension::Parts;
 /// Most signatures in a statement: each costs its reader a key recovery.
 const SIGNATURES_MAX: usize = 16;
 /// Highest sequence number that is believed without a signature. A false claim can skip numbers, but not use them up.
-pub const UNSIGNED_SEQUENCE_MAX: u64 = u32::MAX as u64;
+pub(crate) const UNSIGNED_SEQUENCE_MAX: u64 = u32::MAX as u64;
 
 /// Whose decision counts.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,7 +16,7 @@ mod extend;
 mod initramfs;
 mod inputs;
 mod kernel;
-pub mod listing;
+mod listing;
 mod manifest;
 mod mirror;
 mod parts;

@@ -80,13 +80,13 @@ pub const LIBRARIES: &[&str] = &[
     "librt.so.1",
 ];
 
-pub const LOADER: &str = "lib/ld-linux-x86-64.so.2";
+pub(crate) const LOADER: &str = "lib/ld-linux-x86-64.so.2";
 
 /// Where the libraries lie. Debian's loader looks there, and others in lib64, which leads there.
-pub const LIBRARY_FOLDER: &str = "lib";
+pub(crate) const LIBRARY_FOLDER: &str = "lib";
 
 /// Links and their targets.
-pub const LINKS: &[(&str, &str)] = &[
+pub(crate) const LINKS: &[(&str, &str)] = &[
     ("etc/hosts", "/run/orama/names/hosts"),
     ("etc/resolv.conf", "/run/orama/names/resolv.conf"),
     ("lib64", "lib"),

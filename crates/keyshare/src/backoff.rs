@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Waits of one cycle, seconds (deployment guide, "Normal Reboot").
 const CYCLE_SECONDS: [u64; 5] = [1, 2, 4, 8, 16];
 /// Largest part of a wait that jitter may add or take.
-pub const JITTER_MAX: f64 = 0.5;
+pub(crate) const JITTER_MAX: f64 = 0.5;
 
 /// The wait after failed attempt `attempt`, counted from 0 since boot, changed by the fraction `jitter`:
 /// 0.1 makes it a tenth longer, -0.1 a tenth shorter. Beyond ±[`JITTER_MAX`] is cut, not a number is 0.

@@ -94,7 +94,7 @@ impl PeerConfig {
     }
 
     /// Whether this peer may join what is there: it must not take the interface's or another peer's addresses.
-    pub fn check_against(&self, status: &InterfaceStatus) -> Result<(), PeerRefused> {
+    pub(crate) fn check_against(&self, status: &InterfaceStatus) -> Result<(), PeerRefused> {
         if self.public_key == status.public_key {
             return Err(PeerRefused::OwnKey);
         }

@@ -43,7 +43,7 @@ impl Call {
     }
 
     /// Whether it would make a namespace, which no profile can allow.
-    pub fn makes_namespace(&self) -> bool {
+    pub(crate) fn makes_namespace(&self) -> bool {
         let flags = self.sysno().and_then(namespace_flags);
         flags.is_some_and(|flags| self.args[0] & flags != 0)
     }

@@ -54,7 +54,7 @@ pub struct ClusterSecret<'a> {
 
 impl<'a> ClusterSecret<'a> {
     /// How many earlier secrets a text keeps, besides that of epoch 0.
-    pub const EARLIER_KEPT: usize = 32;
+    pub(crate) const EARLIER_KEPT: usize = 32;
 
     /// Any text in another form is a secret of epoch 0.
     pub fn of(text: &'a str) -> Self {

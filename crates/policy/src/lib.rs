@@ -78,7 +78,7 @@ pub use template::{JoinAs, Template, Variable, Variables};
 pub use verdict::{Consequence, NearMiss, Verdict, always};
 
 /// The only schema version there is. A file that says another one is refused, never guessed at.
-pub const SCHEMA_VERSION: u32 = 1;
+pub(crate) const SCHEMA_VERSION: u32 = 1;
 
 /// Largest policy or set file in bytes. The real ones are under 8 KiB; this only bounds the parser's work.
 pub const MAX_FILE_BYTES: usize = 1 << 20;

@@ -13,9 +13,3 @@ pub struct Signing {
     /// Why a node might not verify a signature over a summary, now or after a rollback. Null if all do.
     pub obstacle: Option<String>,
 }
-
-impl Signing {
-    pub fn new(obstacle: Option<String>) -> Self {
-        Self { obstacle }
-    }
-}

@@ -21,7 +21,7 @@ pub const STATEMENT_SECRETS_PATH: &str = "/v1/cluster/statements/secrets";
 /// `GET` returns [`SettingsHistory`].
 pub const SETTINGS_HISTORY_PATH: &str = "/v1/cluster/settings/history";
 /// `GET` on the port of releases returns [`Progress`].
-pub const PROGRESS_PATH: &str = "/settings";
+pub(crate) const PROGRESS_PATH: &str = "/settings";
 /// `POST` takes an [`OwnerStatement`].
 pub const AGENT_STATEMENT_PATH: &str = "/v1/agent/statement";
 /// `GET` returns [`NodeStatements`]; with `?full=true` it includes the statements.

@@ -63,7 +63,7 @@ impl Latest {
     }
 
     /// All signatures, also when only the field for one is there.
-    pub fn all_signatures(&self) -> &[String] {
+    pub(crate) fn all_signatures(&self) -> &[String] {
         if self.signatures.is_empty() { std::slice::from_ref(&self.signature) } else { &self.signatures }
     }
 

@@ -68,7 +68,7 @@ impl BootDisk {
     }
 
     /// [`find`](Self::find) with the three places named: sysfs block class, device nodes, efivarfs.
-    pub fn find_in(block_class: &Path, dev: &Path, efivars: &Path) -> Result<BootDisk, FindDiskError> {
+    pub(crate) fn find_in(block_class: &Path, dev: &Path, efivars: &Path) -> Result<BootDisk, FindDiskError> {
         Self::find_at(&Places { block_class, dev, efivars }, Booted::read().as_ref())
     }
 

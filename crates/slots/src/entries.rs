@@ -21,7 +21,7 @@ impl BootEntry {
     }
 
     /// systemd-boot picks an entry without tries only if no other has any.
-    pub fn has_tries(&self) -> bool {
+    pub(crate) fn has_tries(&self) -> bool {
         parse_name(&self.file.name).is_none_or(|counted| counted.tries_left > 0)
     }
 

@@ -11,7 +11,7 @@ mod device;
 pub mod disk;
 pub mod drive;
 mod efivar;
-pub mod entries;
+mod entries;
 pub mod esp;
 pub mod kept;
 pub mod previous;

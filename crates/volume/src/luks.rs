@@ -74,7 +74,8 @@ impl LuksVolume {
     }
 
     /// Opened under another name than [`DEFAULT_MAPPER_NAME`].
-    pub fn with_mapper_name(mut self, name: impl Into<String>) -> Self {
+    #[cfg(test)]
+    fn with_mapper_name(mut self, name: impl Into<String>) -> Self {
         self.mapper_name = name.into();
         self
     }

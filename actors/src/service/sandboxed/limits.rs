@@ -53,7 +53,7 @@ impl Limits {
     /// Disables the profiles' limits, and also the settings' memory limits, since an agent below the root
     /// cgroup cannot delegate a controller.
     #[cfg(feature = "loopback")]
-    pub fn ignore_profiles(&mut self) {
+    pub(crate) fn ignore_profiles(&mut self) {
         self.limits_memory = false;
         self.adjust = |policy| Arc::new(policy.without_limits());
         self.policies = self.policies.iter().cloned().map(self.adjust).collect();
@@ -79,7 +79,7 @@ impl Limits {
 
     /// Sets the service's disk quota. Call it before the service starts, once its data directory exists.
     /// `policy` is the profile before [`Self::fitted`].
-    pub fn limit_disk(&self, policy: &Policy) -> Result<(), QuotaError> {
+    pub(crate) fn limit_disk(&self, policy: &Policy) -> Result<(), QuotaError> {
         let Some(path) = policy.data_dir() else { return Ok(()) };
         let account = Account::find(path, policy.uid)?;
         let limit = match self.share(policy) {
@@ -97,7 +97,7 @@ impl Limits {
     }
 
     /// Updates the kernel's limits and the quota alarm. Call it only while the volume is open.
-    pub fn tend(&mut self) {
+    pub(crate) fn tend(&mut self) {
         self.divide();
         let still_reserved = self.still_reserved_bytes();
         self.inputs.images.publish_reserved_bytes(crate::service::PUBLISHER, still_reserved);

@@ -37,7 +37,7 @@ impl AlarmBook {
     }
 
     /// Like [`Self::raise`], but the alarm expires after `lasts` unless it is raised again.
-    pub fn raise_for(&self, name: AlarmName, text: &str, lasts: Duration) {
+    pub(crate) fn raise_for(&self, name: AlarmName, text: &str, lasts: Duration) {
         self.put_alarm(NamedAlarm::new(name.as_str(), text), orama_runtime::now().checked_add(lasts));
     }
 

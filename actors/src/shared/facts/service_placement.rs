@@ -69,7 +69,7 @@ impl ServicePlacement {
     }
 
     /// The other nodes that run the service.
-    pub fn others_running(&self, service: &str) -> Vec<Member> {
+    pub(crate) fn others_running(&self, service: &str) -> Vec<Member> {
         let mut members = self.0.node.get().members;
         members.retain(|member| member.is_node && self.runs_on(&member.node_id, service));
         members
@@ -193,7 +193,7 @@ impl ServicePlacement {
         self.0.profiles.channel().borrow().placement.workers.contains(node_id)
     }
 
-    pub fn is_own_role(&self, role: NodeRole) -> bool {
+    pub(crate) fn is_own_role(&self, role: NodeRole) -> bool {
         NodeRole::worker_if(self.0.node.variables().is_some_and(|own| self.is_worker(&own.node_id))) == role
     }
 

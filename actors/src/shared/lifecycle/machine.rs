@@ -72,12 +72,12 @@ impl Phase {
     }
 
     /// Returns whether the guardian may run although the volume is not mounted yet.
-    pub fn serves_early(self) -> bool {
+    pub(crate) fn serves_early(self) -> bool {
         matches!(self, Self::Unlocking | Self::WaitingForPeers | Self::WaitingForOwner | Self::Mounting)
     }
 
     /// Returns whether the node is shutting down and accepts no further commands.
-    pub fn is_going_down(self) -> bool {
+    pub(crate) fn is_going_down(self) -> bool {
         matches!(self, Self::Leaving | Self::Rebooting | Self::PoweringOff)
     }
 }

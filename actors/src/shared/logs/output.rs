@@ -83,7 +83,7 @@ impl Output {
     }
 
     /// Returns the last line that is not blank, after waiting briefly for the pipe to drain.
-    pub async fn last_words(&self) -> String {
+    pub(crate) async fn last_words(&self) -> String {
         let _ = tokio::time::timeout(LAST_WORDS_WAIT, self.drained()).await;
         self.last_line()
     }

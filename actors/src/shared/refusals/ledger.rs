@@ -9,10 +9,10 @@ use orama_protocol::refusals::REFUSAL_KINDS_MAX;
 
 /// The most kinds listed for one system call, so that a program that tries every `ioctl` cannot fill the
 /// list.
-pub const SHAPES_MAX: usize = 16;
+pub(crate) const SHAPES_MAX: usize = 16;
 /// The most pairs of call and action that get their own counter, per service. This is twice the number of
 /// calls in a whole profile. Further calls are counted as [`OTHER`].
-pub const COUNTERS_MAX: usize = 128;
+pub(crate) const COUNTERS_MAX: usize = 128;
 /// The name under which calls without their own counter are counted.
 pub const OTHER: &str = "other";
 /// The most characters kept of a string argument.
@@ -71,7 +71,7 @@ impl Ledger {
 
     /// Clears the last kill and the first blocked call before a service starts, so that whatever is recorded
     /// afterwards belongs to the new run.
-    pub fn forget_kill(&mut self, service: &str) {
+    pub(crate) fn forget_kill(&mut self, service: &str) {
         if let Some(page) = self.services.get_mut(service) {
             (page.last_kill, page.first_blocked) = (None, None);
         }
@@ -178,17 +178,17 @@ impl Page {
     }
 
     /// Returns the first call of this run that the sandbox did not execute.
-    pub fn first_blocked(&self) -> Option<&Call> {
+    pub(crate) fn first_blocked(&self) -> Option<&Call> {
         self.first_blocked.as_ref()
     }
 
-    pub fn last_kill(&self) -> Option<&Call> {
+    pub(crate) fn last_kill(&self) -> Option<&Call> {
         self.last_kill.as_ref()
     }
 }
 
 /// Returns `ran`, `killed` or `errno`.
-pub fn action_word(action: Consequence) -> &'static str {
+pub(crate) fn action_word(action: Consequence) -> &'static str {
     match action {
         Consequence::Runs => "ran",
         Consequence::Killed => "killed",

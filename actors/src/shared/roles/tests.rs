@@ -99,7 +99,7 @@ impl Node {
     }
 
     fn grants(&self, last: u8) -> Option<Entitlement> {
-        entitlement_of(&self.facts, &id(last), &wireguard(last).to_string())
+        NodeRoles::from(&self.facts).entitlement_of(&id(last), &wireguard(last).to_string())
     }
 
     fn services_of(&self, last: u8) -> Vec<String> {
@@ -123,7 +123,10 @@ async fn only_the_owner_gives_a_machine_the_cluster_secret() {
         [BY_OWNER, INVITED, 4].map(|last| node.grants(last)),
         [Some(Entitlement::ControlPlane), worker(&[]), None]
     );
-    assert_eq!(entitlement_of(&node.facts, &id(BY_OWNER), &wireguard(INVITED).to_string()), None);
+    assert_eq!(
+        NodeRoles::from(&node.facts).entitlement_of(&id(BY_OWNER), &wireguard(INVITED).to_string()),
+        None
+    );
 
     node.appoints(1, (INVITED, 9), NodeRole::ControlPlane).await;
     assert_eq!(node.grants(INVITED), worker(&[]), "the promotion of an earlier machine with its id");
@@ -216,7 +219,7 @@ async fn a_demoted_voter_runs_on_until_it_has_left_and_a_promoted_node_waits_for
     assert_eq!(state(), (true, false, Some(Entitlement::ControlPlane)), "an earlier machine was meant");
     node.appoints(2, (OWN, OWN), NodeRole::Worker).await;
     assert_eq!((state(), facts.placement.runs_here("olric")), ((true, false, None), false));
-    seat.join_as_voter().unwrap();
+    seat.join_as(JoinAs::Voter).unwrap();
     node.reboot();
     assert_eq!(state(), (true, false, None), "one that is still copying has a vote too");
     seat.set_left(JoinAs::Voter).unwrap();
@@ -224,10 +227,10 @@ async fn a_demoted_voter_runs_on_until_it_has_left_and_a_promoted_node_waits_for
     assert_eq!(state(), (false, true, worker(&[])));
 
     let credentials = Credentials::for_worker(SECRET, &id(OWN), &BTreeSet::new()).unwrap();
-    crate::secrets::provision(root, &credentials).unwrap();
+    crate::shared::keyring::provision(root, &credentials).unwrap();
     node.appoints(3, (OWN, OWN), NodeRole::ControlPlane).await;
     assert_eq!(state(), (false, true, Some(Entitlement::ControlPlane)));
-    crate::secrets::provision(root, &Credentials::of_cluster(SECRET)).unwrap();
+    crate::shared::keyring::provision(root, &Credentials::of_cluster(SECRET)).unwrap();
     node.reboot();
     assert_eq!(state(), (true, false, Some(Entitlement::ControlPlane)));
 }

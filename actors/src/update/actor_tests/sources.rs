@@ -137,7 +137,7 @@ async fn a_node_on_trial_learns_how_a_service_does_on_its_peers() {
         is_node: true,
     };
     facts.set_members(all.iter().map(member).collect(), Default::default());
-    let found = readiness::of_peers(&facts, &["rqlite".into()]).await;
+    let found = readiness::ask_peers(&facts.node, &["rqlite".into()]).await;
     assert_eq!(found["rqlite"], [Serving::Ready, Serving::Unready, Serving::Down, Serving::Down]);
 }
 

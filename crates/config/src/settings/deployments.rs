@@ -10,7 +10,7 @@ use super::services;
 
 pub(super) const TABLE: &str = "deployment";
 /// Nodes keep the files of this many versions of a service.
-pub const VERSIONS_MAX: usize = 5;
+pub(crate) const VERSIONS_MAX: usize = 5;
 const LABEL_CHARS_MAX: usize = 80;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -78,7 +78,7 @@ impl Tree<'_> {
     }
 
     /// The file at a path, or all files below it: each by its path in the tree and on this machine.
-    pub fn files_below(self, path: &Path) -> Result<Vec<(PathBuf, PathBuf)>, ShipError> {
+    pub(crate) fn files_below(self, path: &Path) -> Result<Vec<(PathBuf, PathBuf)>, ShipError> {
         let (mut files, mut open, mut seen) = (Vec::new(), vec![path.to_owned()], 0);
         let lacks_zone = !matches!(self.find(Path::new(LOCAL_TIME)), Ok(Some(_)));
         while let Some(path) = open.pop() {

@@ -40,7 +40,7 @@ pub(crate) struct Seccomp {
 }
 
 impl Seccomp {
-    pub fn all_sets(&self) -> impl Iterator<Item = &Text> {
+    pub(crate) fn all_sets(&self) -> impl Iterator<Item = &Text> {
         self.sets.iter().chain(self.include.iter().map(|include| &include.set))
     }
 }

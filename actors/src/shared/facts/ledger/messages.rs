@@ -123,7 +123,7 @@ impl Statements {
     }
 
     /// Records durably that the statement was carried out. Does nothing if a later one has replaced it.
-    pub async fn mark_done<B: Body>(&self, sequence: u64) -> Result<(), AcceptError> {
+    pub(crate) async fn mark_done<B: Body>(&self, sequence: u64) -> Result<(), AcceptError> {
         self.ask(MarkDone { kind: B::KIND, sequence }).await.map_err(unavailable)?
     }
 

@@ -48,14 +48,14 @@ impl Endpoint {
     }
 
     /// As user `gateway`.
-    pub fn with_password(self, password: &str) -> Self {
+    pub(crate) fn with_password(self, password: &str) -> Self {
         let pair = Zeroizing::new(format!("gateway:{password}"));
         let encoded = Redacted::new(base64::engine::general_purpose::STANDARD.encode(pair.as_bytes()));
         Self { authorization: Some(("Basic", encoded)), ..self }
     }
 
     /// For an agent.
-    pub fn with_token(self, token: &str) -> Self {
+    pub(crate) fn with_token(self, token: &str) -> Self {
         Self { authorization: Some(("Bearer", Redacted::new(token.into()))), ..self }
     }
 

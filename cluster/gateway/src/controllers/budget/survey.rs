@@ -267,7 +267,7 @@ impl Survey {
 
     /// With these answers; other nodes were not asked.
     #[cfg(test)]
-    pub fn of_statuses(
+    pub(crate) fn of_statuses(
         registry: &Registry<Tables>,
         statuses: impl Iterator<Item = (String, Status)>,
         now: i64,

@@ -102,7 +102,7 @@ impl Epochs {
     }
 
     /// The dump as if it were of the current epoch, or None if it is not this cluster's from an earlier one. Blocks.
-    pub fn reseal_dump(&self, dump: &Dump) -> Result<Option<Dump>, SqlError> {
+    pub(crate) fn reseal_dump(&self, dump: &Dump) -> Result<Option<Dump>, SqlError> {
         let (secret, sql) = (self.current(), Registry::load(dump)?);
         if !self.reseal(&sql)? {
             return Ok(None);

@@ -84,7 +84,7 @@ impl Visitors {
         lock(&self.table).is_short_of_memory
     }
 
-    pub fn health_reply(&self) -> HealthReply {
+    pub(crate) fn health_reply(&self) -> HealthReply {
         HealthReply::new(lock(&self.table).recently_cut())
     }
 
@@ -107,7 +107,7 @@ impl Visitors {
     }
 
     /// From now on the proxy asks each visitor to make its next request elsewhere.
-    pub fn begin_closing(&self) {
+    pub(crate) fn begin_closing(&self) {
         lock(&self.table).is_closing = true;
     }
 
@@ -115,7 +115,7 @@ impl Visitors {
         lock(&self.table).is_closing
     }
 
-    pub fn close_all(&self) {
+    pub(crate) fn close_all(&self) {
         lock(&self.table).open.values().for_each(|link| link.cut());
     }
 

@@ -111,7 +111,7 @@ impl Survey {
     }
 
     /// Adds the tasks that nodes run, the control plane's first. A node that invents names cannot fill the registry.
-    pub fn add_keys(&self, keys: &mut BTreeSet<Key>) {
+    pub(crate) fn add_keys(&self, keys: &mut BTreeSet<Key>) {
         let tasks = self.answers.iter().flat_map(|(_, answer)| &answer.tasks);
         for NodeTask { terms, .. } in tasks.filter(|task| task.placement == Placement::Here) {
             let of_service =
