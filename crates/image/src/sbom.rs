@@ -25,7 +25,7 @@ pub const FILE: &str = "sbom.cdx.json";
 
 /// A module or crate that has a copy of SQLite, its version, and `SQLITE_VERSION` in its sources.
 const SQLITE: [[&str; 3]; 2] =
-    [["github.com/rqlite/go-sqlite3", "v1.36.0", "3.46.1"], ["libsqlite3-sys", "0.39.1", "3.54.1"]];
+    [["github.com/rqlite/go-sqlite3", "v1.36.0", "3.46.1"], ["libsqlite3-sys", "0.41.0", "3.55.0"]];
 
 #[derive(Debug, thiserror::Error)]
 pub enum SbomError {
