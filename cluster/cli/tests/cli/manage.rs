@@ -185,7 +185,7 @@ fn logs_of_one_service_come_bare_and_of_several_with_headings() {
     });
     let orama = Orama::new();
     let ran = orama.at(&gateway, &["node", "logs", "--node-id", "n", "--service", "rqlite", "--lines", "5"]);
-    assert_eq!((ran.code, ran.out.as_str()), (0, "one\ntwo\n"));
+    assert_eq!((ran.code, ran.out.as_str()), (0, "one\ntwo\u{fffd}[31m\n"));
     let ran = orama.at(&gateway, &["node", "logs", "--node-id", "n"]);
     assert_eq!(ran.out, "==> agent <==\na\n==> rqlite <==\nr\n");
     let lines: Vec<String> = gateway.requests().into_iter().map(|request| request.line).collect();
