@@ -61,13 +61,13 @@ use orama_protocol::keys::{
 };
 use orama_protocol::logs::AGENT_SEARCH_PATH;
 use orama_protocol::peers::{DELTA_QUERY, DISMISSAL_PATH};
+use orama_protocol::previous_release::AGENT_SIGNING_PATH;
 use orama_protocol::profiles::AGENT_PROFILE_PATH;
 use orama_protocol::recovery::RECOVERY_KEY_PATH;
 use orama_protocol::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use orama_protocol::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
 use orama_protocol::routes::{self, Caller, Port};
 use orama_protocol::service_data::AGENT_MOVE_PATH;
-use orama_protocol::signing::AGENT_SIGNING_PATH;
 use orama_protocol::statement::{AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, STATEMENT_LIMIT_BYTES};
 use orama_protocol::tasks::{AGENT_TASK_OUTPUT_PATH, AGENT_TASKS_PATH};
 use orama_protocol::update::AGENT_ROLLBACK_PATH;

@@ -509,7 +509,6 @@ impl CustodyActor {
             }
             Action::Put { generation, guardian } => {
                 let (asker, envelope) = (open.asker.clone(), open.hand.envelope(&guardian));
-                let is_finalized = self.inputs.decisions.finalized();
                 if let Some(custody) = open.lifecycle.as_ref().map(|lifecycle| lifecycle.custody().clone())
                     && generation % PRUNE_EVERY == 0
                 {
@@ -517,7 +516,7 @@ impl CustodyActor {
                 }
                 self.answered(context, async move {
                     let answer = match envelope {
-                        Some(envelope) => asker.put(generation, &guardian, &envelope, is_finalized).await,
+                        Some(envelope) => asker.put(generation, &guardian, &envelope).await,
                         None => orama_keyshare::lifecycle::Answer::Silent,
                     };
                     Event::Put { generation, guardian, answer }

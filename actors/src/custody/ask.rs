@@ -74,16 +74,10 @@ impl GuardianRequests {
         }
     }
 
-    pub async fn put(
-        &self,
-        generation: u64,
-        guardian: &Guardian,
-        envelope: &Encoded,
-        is_finalized: bool,
-    ) -> Answer {
+    pub async fn put(&self, generation: u64, guardian: &Guardian, envelope: &Encoded) -> Answer {
         let _turn = self.turns.acquire().await;
         let name = secret_name(self.volume, generation);
-        let put = self.client.finalized(is_finalized).put(guardian.wg_ip, &name, generation, envelope).await;
+        let put = self.client.put(guardian.wg_ip, &name, generation, envelope).await;
         judged(guardian, "storing a share", put.map(drop))
     }
 

@@ -101,21 +101,18 @@ async fn a_check_on_request_names_the_lost_and_the_unreachable() {
 }
 
 #[actix::test]
-async fn a_guardian_where_a_peer_stored_first_is_used_only_when_no_rollback_can_hide_its_share() {
-    for is_finalized in [false, true] {
-        let (mut guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
-        let node = settled(base.path(), &guardians).await;
-        node.registry.facts.set_finalized(is_finalized);
-        let (taken, free) = (guardians.join(), guardians.join());
-        guardians.stop(taken).await;
-        let file = share_file(&guardians, 0);
-        let identity = file.parent().unwrap().file_name().unwrap().display();
-        let facts = format!("orama guardian facts 1\nowner {identity} present 127.0.0.9 127.0.0.9\n");
-        std::fs::write(guardians.files(taken)[0].with_file_name("facts"), facts).unwrap();
-        guardians.restart(taken);
-        set_peers(&node, 4, &[0, 1, 2, 3, 4, taken, free]).await.unwrap();
-        let custody = wait_custody(&node, |custody| custody.generation > 1).await;
-        let holds = |index| custody.holders.iter().any(|it| it.wg_ip == guardians::ip(index).to_string());
-        assert_eq!((holds(taken), holds(free)), (is_finalized, true));
-    }
+async fn a_guardian_where_a_peer_stored_first_still_holds_a_share() {
+    let (mut guardians, base) = (Guardians::start(), tempfile::tempdir().unwrap());
+    let node = settled(base.path(), &guardians).await;
+    let (taken, free) = (guardians.join(), guardians.join());
+    guardians.stop(taken).await;
+    let file = share_file(&guardians, 0);
+    let identity = file.parent().unwrap().file_name().unwrap().display();
+    let facts = format!("orama guardian facts 1\nowner {identity} present 127.0.0.9 127.0.0.9\n");
+    std::fs::write(guardians.files(taken)[0].with_file_name("facts"), facts).unwrap();
+    guardians.restart(taken);
+    set_peers(&node, 4, &[0, 1, 2, 3, 4, taken, free]).await.unwrap();
+    let custody = wait_custody(&node, |custody| custody.generation > 1).await;
+    let holds = |index| custody.holders.iter().any(|it| it.wg_ip == guardians::ip(index).to_string());
+    assert_eq!((holds(taken), holds(free)), (true, true));
 }

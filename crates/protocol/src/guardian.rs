@@ -9,8 +9,6 @@ use crate::states::HoldState;
 
 /// Header that carries `<identity>:<expiry_ns>:<tag>`.
 pub const SESSION_HEADER: &str = "X-Session-Token";
-/// Header of a node whose release is finalized: it may store a share where releases without scoped identities do not look.
-pub const FINALIZED_HEADER: &str = "X-Release-Finalized";
 /// Longest secret name, characters of `[A-Za-z0-9_-]`.
 pub const NAME_LIMIT: usize = 128;
 /// Begins the name of every share of a disk key.

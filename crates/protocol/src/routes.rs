@@ -15,12 +15,12 @@ use crate::keys::{
 };
 use crate::logs::AGENT_SEARCH_PATH;
 use crate::peers::{DISMISSAL_PATH, ENDPOINTS_PATH, HEARD_PATH};
+use crate::previous_release::AGENT_SIGNING_PATH;
 use crate::profiles::AGENT_PROFILE_PATH;
 use crate::recovery::{CLUSTER_SECRET_PATH, RECOVERY_KEY_PATH};
 use crate::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use crate::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
 use crate::service_data::AGENT_MOVE_PATH;
-use crate::signing::AGENT_SIGNING_PATH;
 use crate::statement::{
     AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, PROGRESS_PATH, STATEMENT_LIMIT_BYTES, STATEMENTS_LIMIT_BYTES,
 };

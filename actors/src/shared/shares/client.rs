@@ -18,9 +18,8 @@ use futures_util::stream::FuturesUnordered;
 use orama_keyshare::collector::{Collector, Failure};
 use orama_mesh::PrivateKey;
 use orama_protocol::Redacted;
-use orama_protocol::guardian::{
-    FINALIZED_HEADER, Presence, PutSecret, Secret, SecretEntry, SecretList, Stored,
-};
+use orama_protocol::guardian::{Presence, PutSecret, Secret, SecretEntry, SecretList, Stored};
+use orama_protocol::previous_release::FINALIZED_HEADER;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
@@ -57,7 +56,6 @@ pub struct GuardianClient {
     needs_every_copy: bool,
     timeout: Duration,
     store_timeout: Duration,
-    is_finalized: bool,
 }
 
 /// A guardian's answers to one operation, for each identity that it serves.
@@ -92,7 +90,6 @@ impl GuardianClient {
             needs_every_copy: false,
             timeout: GUARDIAN_TIMEOUT,
             store_timeout: STORE_TIMEOUT,
-            is_finalized: false,
         }
     }
 
@@ -119,12 +116,6 @@ impl GuardianClient {
     pub fn patient(&self) -> Self {
         let (timeout, store_timeout) = PATIENT_TIMEOUTS;
         Self { timeout, store_timeout, ..self.clone() }
-    }
-
-    /// Returns a client that tells the guardian, with each stored share, whether the node's release is
-    /// finalized.
-    pub(crate) fn finalized(&self, is_finalized: bool) -> Self {
-        Self { is_finalized, ..self.clone() }
     }
 
     /// Fetches the secret `name`. By default, either of its two copies is enough.
@@ -161,8 +152,7 @@ impl GuardianClient {
     ) -> Result<(), Failure> {
         let body = PutSecret { share: Redacted::new(STANDARD.encode(secret)), version };
         let store = async |request: ClientRequest| {
-            let request =
-                if self.is_finalized { request.insert_header((FINALIZED_HEADER, "1")) } else { request };
+            let request = request.insert_header((FINALIZED_HEADER, "1"));
             let stored: Stored = answer(send_json(request, &body).await?).await?;
             if stored.status == "stored" && stored.name == name && stored.version == version {
                 Ok(())

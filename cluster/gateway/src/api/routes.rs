@@ -25,6 +25,7 @@ use orama_protocol::logs::{LogPage, NODE_SEARCH_PATH};
 use orama_protocol::node_key::{NODE_KEY_PATH, NodeKeyRequest};
 use orama_protocol::owner::{OWNER_PATH, OWNER_SIGNED_PATH, SuccessionTerms, Successions};
 use orama_protocol::peers::Revocation;
+use orama_protocol::previous_release::{SIGNING_PATH, Signing};
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ReleaseProfile};
 use orama_protocol::recovery::{
     EnrollmentState, RECEIPT_PATH, RECOVERY_PATH, RecoveryReceipt, SEALING_KEY_PATH, SealingKeyChoice,
@@ -40,7 +41,6 @@ use orama_protocol::services::{
     AUTHORITY_PATH, Authority, CONNECT_DELIVERED_PATH, CONNECT_INPUT_PATH, CONNECT_PATH, ConnectRequest,
     Delivered,
 };
-use orama_protocol::signing::{SIGNING_PATH, Signing};
 use orama_protocol::statement::{
     ClusterStatements, Delivery, OwnerStatement, SETTINGS_HISTORY_PATH, STATEMENT_PATH,
     STATEMENT_SECRETS_PATH, STATEMENTS_PATH, SettingsHistory,

@@ -2,8 +2,8 @@
 
 use actix_web::{HttpResponse, web};
 use orama_protocol::errors::ErrorCode;
+use orama_protocol::previous_release::Signing;
 use orama_protocol::rotation::Rotation;
-use orama_protocol::signing::Signing;
 use orama_protocol::statement::{Body as _, OwnerStatement, STATEMENT_LIMIT_BYTES, SettingsHistory};
 
 use super::{ApiError, request};

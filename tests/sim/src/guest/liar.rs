@@ -12,7 +12,8 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use orama_protocol::guardian::{FINALIZED_HEADER, SESSION_HEADER};
+use orama_protocol::guardian::SESSION_HEADER;
+use orama_protocol::previous_release::FINALIZED_HEADER;
 use orama_protocol::routes::{self, Caller, Port, Route};
 use orama_protocol::update::RELEASE_PORT;
 use orama_protocol::{AGENT_PORT, GUARDIAN_PORT, node_id};
