@@ -485,8 +485,8 @@ impl EnrollActor {
         self.send_to_gateway(NodeMessage::Accepted { agent_token });
     }
 
-    fn send_to_gateway(&mut self, message: impl Into<NodeMessage>) {
-        let full = self.outgoing.as_ref().is_some_and(|outgoing| outgoing.try_send(message.into()).is_err());
+    fn send_to_gateway(&mut self, message: NodeMessage) {
+        let full = self.outgoing.as_ref().is_some_and(|outgoing| outgoing.try_send(message).is_err());
         if full {
             tracing::warn!("cannot send to the gateway: its connection is stalled");
             self.outgoing = None;

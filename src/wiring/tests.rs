@@ -381,7 +381,7 @@ async fn a_node_leaves_although_the_request_loses_its_connection() {
         // A new boot actor finds the mounted volume, and starts the services.
         machine.panic(tasks.iter().find(|task| task.name() == "boot").unwrap()).await;
         until("the services", || registry.facts.node.get().phase.may_run_services()).await;
-        let node = crate::api::NodeContext { registry: registry.clone().into(), ..crate::api::tests::node() };
+        let node = crate::api::NodeContext { registry: registry.clone(), ..crate::api::tests::node() };
         drop(crate::api::command::carry_out_leave(&node, true).now_or_never());
         until("the reboot of the erased node", || false).await;
     };

@@ -43,7 +43,7 @@ impl EnrollActor {
             while let Some(step) = steps.recv().await {
                 shown.step(&step);
                 if let Some(outgoing) = &outgoing {
-                    let _ = outgoing.try_send(NodeMessage::Progress { step }.into());
+                    let _ = outgoing.try_send(NodeMessage::Progress { step });
                 }
             }
         };

@@ -202,7 +202,7 @@ impl RecoveryKeySender {
         let answer = seal_between(&self.wish.shared, &info, &text).map_err(|error| error.to_string())?;
         let lost = || "the connection to the gateway is lost".to_owned();
         let outgoing = self.outgoing.take().ok_or_else(lost)?;
-        outgoing.try_send(NodeMessage::Recovery { answer }.into()).map_err(|_| lost())?;
+        outgoing.try_send(NodeMessage::Recovery { answer }).map_err(|_| lost())?;
         match tokio::time::timeout(KEPT_LIMIT, self.kept).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) => Err(lost()),

@@ -65,8 +65,7 @@ pub async fn receive(
 ) -> io::Result<ImageProgress> {
     let (disk, key, cursor) = (Disk::new(node, images, volume_root), named(query)?, query.cursor);
     let image = key.1;
-    let mut progress = ImageProgress::default();
-    progress.cursor = cursor;
+    let mut progress = ImageProgress { cursor, ..ImageProgress::default() };
     let Ok(turn) = tokio::time::timeout(TURN_LIMIT, disk.turn()).await else { return Ok(progress) };
     let known = images.clone();
     let received = disk.run(turn, move |disk, permit| {

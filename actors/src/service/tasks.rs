@@ -329,11 +329,9 @@ pub fn report(facts: &Facts, volume_root: &std::path::Path) -> Result<NodeTasks,
             entry.image = root.image().map(|it| it.to_string());
             entry.awaits = awaited.as_ref().filter(|_| next.is_some_and(|(_, it)| it.name == task.name)).map(
                 |awaited| {
-                    let mut version = AwaitedVersion::default();
-                    version.image = awaited.active.root.image().map(|it| it.to_string()).unwrap_or_default();
-                    (version.sequence, version.obstacle) =
-                        (awaited.sequence, plan(inputs, service, &task.name, Some(&version.image)).err());
-                    version
+                    let image = awaited.active.root.image().map(|it| it.to_string()).unwrap_or_default();
+                    let obstacle = plan(inputs, service, &task.name, Some(&image)).err();
+                    AwaitedVersion { image, sequence: awaited.sequence, obstacle }
                 },
             );
             report.tasks.push(entry);
@@ -358,9 +356,10 @@ pub fn accept_verdict(profiles: &ServiceProfiles, mut verdict: Verdict) {
 pub fn output(states: &ServiceStates, query: &OutputQuery) -> Option<RunOutput> {
     let entry = states.task_runs().borrow().get(&query.id).filter(|it| it.service == query.service)?.clone();
     let (bytes, end, is_last) = lock(&entry.output).read(query.offset, PIECE_BYTES);
-    let mut output = RunOutput::default();
-    output.outcome = if is_last { entry.outcome } else { RunOutcome::default() };
-    (output.outcome.id, output.data, output.end) =
-        (query.id.clone(), base64::engine::general_purpose::STANDARD.encode(bytes), end);
-    Some(output)
+    let outcome = if is_last { entry.outcome } else { RunOutcome::default() };
+    Some(RunOutput {
+        outcome: RunOutcome { id: query.id.clone(), ..outcome },
+        data: base64::engine::general_purpose::STANDARD.encode(bytes),
+        end,
+    })
 }

@@ -66,16 +66,14 @@ fn is_enrolled(node: &Node) -> bool {
 pub async fn copies(_: request::NoQuery, registry: web::Data<Registry>) -> Result<HttpResponse, ApiError> {
     let read = |it: &Registry| Ok((it.nodes()?, it.recovery_copies()?, it.takes_recovery_copies()?));
     let (nodes, mut copies, writable) = registry.store(read).await?;
-    let mut list = RecoveryCopies::default();
-    list.writable = writable;
-    for node in nodes.into_iter().filter(is_enrolled) {
-        let mut entry = NodeCopy::default();
-        entry.copy = copies.remove(&node.public_key);
-        entry.public_ip = node.public_ip.to_string();
-        (entry.node_id, entry.public_key) = (node.node_id, node.public_key);
-        list.nodes.push(entry);
-    }
-    Ok(HttpResponse::Ok().json(list))
+    let entry = |node: Node| NodeCopy {
+        copy: copies.remove(&node.public_key),
+        public_ip: node.public_ip.to_string(),
+        node_id: node.node_id,
+        public_key: node.public_key,
+    };
+    let nodes = nodes.into_iter().filter(is_enrolled).map(entry).collect();
+    Ok(HttpResponse::Ok().json(RecoveryCopies { writable, nodes }))
 }
 
 /// A copy replaces another only if the node has verified it, so an outdated file never displaces the current one.

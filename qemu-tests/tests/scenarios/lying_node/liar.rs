@@ -133,7 +133,7 @@ impl Liar {
             let headers = [
                 ("Content-Type", "application/json"),
                 (*name, value.as_str()),
-                (orama_protocol::guardian::FINALIZED_HEADER, "1"),
+                (orama_protocol::previous_release::FINALIZED_HEADER, "1"),
             ];
             let request =
                 Request { method: route.method, path: &path, headers: &headers, body: body.as_bytes() };

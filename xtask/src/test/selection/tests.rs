@@ -197,13 +197,11 @@ fn ci_has_every_process_row_an_update_and_an_upgrade() {
 
 #[test]
 fn a_row_is_chosen_only_if_its_builds_fit_too() {
-    for (name, builds) in [("upgrade", vec![Build::Previous])] {
-        let (row, warm) =
-            (rows(&format!("--only {name}")), Context { cached: BTreeSet::from_iter(builds), ..fresh(0) });
-        let time = warm.estimate(&row, false);
-        assert_eq!(warm.fill(row.clone(), time), (row.clone(), vec![]));
-        assert_eq!(fresh(0).fill(row.clone(), time), (vec![], row));
-    }
+    let row = rows("--only upgrade");
+    let warm = Context { cached: [Build::Previous].into(), ..fresh(0) };
+    let time = warm.estimate(&row, false);
+    assert_eq!(warm.fill(row.clone(), time), (row.clone(), vec![]));
+    assert_eq!(fresh(0).fill(row.clone(), time), (vec![], row));
 }
 
 #[test]

@@ -14,11 +14,14 @@ use crate::failure::{Exit, Failure};
 impl NodeFile {
     /// Encrypts this file for the cluster. `key` is the volume key that the wallet has decrypted from it.
     pub fn into_copy(mut self, key: &[u8; 32]) -> Result<RecoveryCopy, Failure> {
-        let mut copy = RecoveryCopy::default();
-        copy.public_key = self.wireguard_public_key.to_string();
-        copy.operator_key = self.operator_key()?.public().to_string();
+        let operator_key = self.operator_key()?.public().to_string();
         let sealed_key = self.recovery.as_mut().map(|it| std::mem::take(&mut it.sealed_key));
-        copy.sealed_key = sealed_key.ok_or_else(|| self.wrong("it has no recovery key"))?;
+        let mut copy = RecoveryCopy {
+            public_key: self.wireguard_public_key.to_string(),
+            operator_key,
+            sealed_key: sealed_key.ok_or_else(|| self.wrong("it has no recovery key"))?,
+            file: String::new(),
+        };
         let text = self.to_text(Path::new(&self.node_id))?;
         let file = seal_between(&Derived::FileKey.of(key), &copy.info(), text.as_bytes());
         copy.file = file.map_err(|error| Failure::because(Exit::Failed, &error))?;
@@ -76,10 +79,12 @@ mod tests {
     #[test]
     fn a_file_from_a_copy_has_only_the_sealed_key_that_opened_the_copy() {
         let opened = |inner: NodeFile| {
-            let mut copy = RecoveryCopy::default();
-            copy.public_key = inner.wireguard_public_key.to_string();
-            copy.operator_key = inner.operator_key().unwrap().public().to_string();
-            copy.sealed_key = "bb".into();
+            let mut copy = RecoveryCopy {
+                public_key: inner.wireguard_public_key.to_string(),
+                operator_key: inner.operator_key().unwrap().public().to_string(),
+                sealed_key: "bb".into(),
+                file: String::new(),
+            };
             let text = inner.to_text(Path::new("")).unwrap();
             copy.file = seal_between(&Derived::FileKey.of(&KEY), &copy.info(), text.as_bytes()).unwrap();
             NodeFile::from_copy(&copy, &KEY).map(|file| file.recovery.unwrap().sealed_key)

@@ -129,9 +129,10 @@ pub fn request(
     let statement = sealing_key.recipient().name_in(&statement);
     let signature = wallet.sign_for(owner, &statement)?;
     let request = RecoveryRequest { statement, signature };
-    let mut escrow = RecoveryEscrow::default();
-    escrow.sealed_operator_key = sealing_key.seal(operator.expose())?;
-    escrow.receipt_digest = base16ct::lower::encode_string(&Sha256::digest(receipt(&operator)));
+    let escrow = RecoveryEscrow {
+        sealed_operator_key: sealing_key.seal(operator.expose())?,
+        receipt_digest: base16ct::lower::encode_string(&Sha256::digest(receipt(&operator))),
+    };
     Ok(PendingRecovery { request, escrow, operator, node, sealing_key })
 }
 
@@ -149,8 +150,7 @@ fn receipt(operator: &PrivateKey) -> String {
 
 /// Lets the gateway delete its copy of a file that is on disk.
 pub fn send_receipt(file: &NodeFile, gateway: &Gateway, token: &Redacted) -> Result<(), Failure> {
-    let mut body = RecoveryReceipt::default();
-    body.receipt = receipt(&file.operator_key()?);
+    let body = RecoveryReceipt { receipt: receipt(&file.operator_key()?) };
     let sent = gateway.post_enroll(RECEIPT_PATH, &body, token);
     sent.map(drop).map_err(|error| error.into_failure("the gateway keeps its copy until the next export"))
 }

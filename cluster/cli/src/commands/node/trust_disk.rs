@@ -34,9 +34,8 @@ pub fn run(args: &TrustDiskArgs, gateway: &Gateway, output: &Output) -> Result<(
     let named = BTreeSet::from_iter(args.nodes.iter().map(|node| Node::named(node).to_id()));
     let mut state: RotationState = gateway.read(ROTATION_PATH, DOING)?;
     named.iter().try_for_each(|node_id| check(node_id, &state, gateway))?;
-    let mut trusted = TrustedDisks::default();
-    trusted.epoch = state.epoch;
-    trusted.nodes = named.iter().filter(|node_id| state.exposed.contains(node_id)).cloned().collect();
+    let nodes = named.iter().filter(|node_id| state.exposed.contains(node_id)).cloned().collect();
+    let trusted = TrustedDisks { epoch: state.epoch, nodes };
     if !trusted.nodes.is_empty() {
         args.consent.ask(&format!(
             "the cluster keeps its secret, so whoever can still open the volume of {} controls the cluster",

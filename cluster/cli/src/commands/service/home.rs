@@ -432,7 +432,7 @@ impl<'a> Change<'a> {
         let (name, target, mut wait) = (self.name, &self.target, Wait::up_to(START_LIMIT).every(POLL));
         homes::await_record(self.gateway, (name, target), generation)?;
         loop {
-            let status = homes::status(self.gateway, target).ok().map(|reply| reply);
+            let status = homes::status(self.gateway, target).ok();
             let service = status.as_ref().and_then(|status| status.services.get(name));
             if service.is_some_and(|service| service.healthy) {
                 return Ok(());

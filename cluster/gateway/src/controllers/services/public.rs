@@ -183,10 +183,13 @@ impl Sorter {
 
 /// Lists the gateways that have the services' keys. No other node runs the registry.
 fn control_plane(directory: &Directory, port: u16) -> Listing {
-    let mut listing = Listing::default();
-    listing.nodes = directory.get(REGISTRY).map(|it| it.nodes.clone()).unwrap_or_default();
-    (listing.ports, listing.tls_port, listing.proxy_protocol) = (vec![port], Some(port), true);
-    listing
+    Listing {
+        nodes: directory.get(REGISTRY).map(|it| it.nodes.clone()).unwrap_or_default(),
+        ports: vec![port],
+        tls_port: Some(port),
+        proxy_protocol: true,
+        ..Listing::default()
+    }
 }
 
 fn proxy_header(from: SocketAddr, to: SocketAddr) -> String {
