@@ -30,7 +30,7 @@ impl Screen {
         let (terminal, log) = (Arc::new(terminal), AgentLog::default());
         let layer = LogLayer { log: log.clone(), terminal: Arc::clone(&terminal) };
         tracing_subscriber::registry().with(layer.with_filter(filter)).init();
-        orama_actors::shared::supervise::install_panic_hook();
+        orama_runtime::install_panic_hook();
         Arc::new(Self { terminal, log })
     }
 }

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use orama_actors::boot::{BootActor, ShutDown};
+use orama_actors::boot::BootActor;
+use orama_actors::shared::lifecycle::ShutDown;
 use orama_actors::shared::lifecycle::machine::Exit;
 use orama_actors::shared::supervise::Link;
 use orama_actors::trials::{BootEntry, Count};

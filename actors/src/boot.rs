@@ -18,7 +18,7 @@ use crate::services::{ServicesActor, StartAll, StartEarly, StopAll};
 use crate::shared::facts::{AlarmBook, Facts, KeyReports, LocalNode, ServiceStates};
 use crate::shared::lifecycle::BootEvent;
 use crate::shared::lifecycle::machine::{Action, Event, Phase, RETRY, State, Verdict, step};
-pub use crate::shared::lifecycle::{Denied, ShutDown};
+use crate::shared::lifecycle::{Denied, ShutDown};
 use crate::shared::ports::{Console, Power};
 use crate::shared::supervise::{Link, RestartBook, until_answered};
 use crate::unlock::UnlockActor;

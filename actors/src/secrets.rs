@@ -27,8 +27,8 @@ use zeroize::Zeroizing;
 use crate::custody::{Record, RecordProblem};
 use crate::describe;
 use crate::services::ServicesActor;
-pub use crate::shared::facts::Secrets;
-pub use crate::shared::facts::secrets::messages::SecretsError;
+use crate::shared::facts::Secrets;
+use crate::shared::facts::secrets::messages::SecretsError;
 use crate::shared::facts::secrets::messages::{
     Apply, Commit, GetClusterSecret, Issue, Need, SecretsLink, Settle, Take, WakePeers,
 };
@@ -38,7 +38,6 @@ use crate::shared::facts::{
 };
 use crate::shared::keyring as store;
 use crate::shared::roles::NodeRoles;
-pub use crate::shared::roles::of_service;
 use crate::shared::socket::line_of;
 use crate::shared::supervise::{Link, RestartBook, Takes, Unavailable, in_turn, lock, supervise_forever};
 

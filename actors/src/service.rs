@@ -21,7 +21,7 @@ use crate::shared::facts::{
 };
 use crate::shared::ports::{Child, Console};
 use crate::shared::refusals::RefusalBook;
-pub use crate::shared::run::Run;
+use crate::shared::run::Run;
 use crate::shared::run::{COLLECT_TIMEOUT, collect_leftover};
 use crate::shared::supervise::Outlet;
 

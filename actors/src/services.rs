@@ -28,7 +28,8 @@ use crate::shared::lifecycle::BootEvent;
 use crate::shared::lifecycle::machine::{Event, Phase};
 use crate::shared::logs;
 use crate::shared::ports::Console;
-use crate::shared::supervise::{GaveUp, Link, Outlet, RestartBook};
+use crate::shared::supervise::{Link, Outlet, RestartBook};
+use orama_runtime::GaveUp;
 
 mod aside;
 pub(crate) mod order;

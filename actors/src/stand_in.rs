@@ -11,9 +11,10 @@ use orama_config::statement::{Authority, Refusal};
 use crate::membership::{CommonServices, Reconciler};
 use crate::services::ServicesActor;
 use crate::settings::{self, Shipped};
+use crate::shared::facts::ledger::messages::AcceptError;
 use crate::shared::facts::{Facts, Statements};
 use crate::shared::supervise::{Link, RestartBook};
-use crate::statements::{AcceptError, Header, StatementsActor};
+use crate::statements::{Header, StatementsActor};
 use crate::trials::{self, MeshPeers, PROFILE_TRIAL};
 
 /// Starts the settings and trials actors. Call it before the volume is ready.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use actix::fut::wrap_future;
 use actix::{Actor, AsyncContext, AtomicResponse, Context, Handler};
 use futures_util::future::LocalBoxFuture;
-pub use orama_config::statement::Taken;
+use orama_config::statement::Taken;
 use orama_config::statement::{Authority, Refusal};
 use orama_protocol::finalize::NodeRelease;
 use orama_protocol::statement::NodeStatements;
@@ -23,14 +23,15 @@ pub(crate) use peers::for_peers;
 use crate::custody::Record;
 use crate::describe;
 use crate::shared::facts::ledger::Ledger;
-pub use crate::shared::facts::ledger::messages::AcceptError;
+use crate::shared::facts::ledger::Statements;
+use crate::shared::facts::ledger::messages::AcceptError;
+use crate::shared::facts::ledger::messages::FinalizeError;
 use crate::shared::facts::ledger::messages::{
     Accept, DropSecrets, GetRelease, GetReport, MarkDone, ObeyFinalize, StatementsLink,
 };
 use crate::shared::facts::ledger::store::Stored;
-pub use crate::shared::facts::ledger::{Accepted, Statements};
 use crate::shared::facts::{Facts, LocalNode};
-use crate::shared::finalize::{FinalizeError, Finalizer, Inputs};
+use crate::shared::finalize::{Finalizer, Inputs};
 use crate::shared::lifecycle::Load;
 use crate::shared::ports::SlotFailure;
 use crate::shared::supervise::{Link, RestartBook, in_turn, supervise_forever};

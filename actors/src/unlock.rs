@@ -38,8 +38,7 @@ mod recovery;
 mod scrub;
 
 #[cfg(feature = "loopback")]
-pub use crate::shared::shares::CALLS_FROM;
-pub use crate::shared::shares::{GUARDIAN_TIMEOUT, GuardianClient};
+use crate::shared::shares::GuardianClient;
 pub(crate) use discovery::FindGuardians;
 pub use owner::{CosignedUnlock, GetChallenge, GetGenesisKey, OwnerRejection, OwnerUnlock};
 pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};

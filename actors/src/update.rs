@@ -19,12 +19,12 @@ use orama_protocol::update::{Progress, UpdateOrder, UpdateStatus};
 use orama_protocol::window::Window;
 use orama_release::{DEFAULT_CHANNEL, Trust};
 
-use crate::boot::ShutDown;
 use crate::describe;
 use crate::shared::facts::{
     AlarmBook, Facts, KeyReports, LocalNode, NodeIntentions, OwnerDecisions, ServicePlacement,
     ServiceProfiles, ServiceStates, Statements,
 };
+use crate::shared::lifecycle::ShutDown;
 use crate::shared::lifecycle::machine::{Exit, Phase};
 use crate::shared::ports::{Console, Slots, StandbySlot};
 use crate::shared::supervise::{Link, Outlet};

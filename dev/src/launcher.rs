@@ -63,7 +63,7 @@ impl Unconfined {
         let needs_files =
             step.is_none_or(|step| policy.step_options().get(step).is_some_and(|it| it.with_files));
         if needs_files && !policy.files.is_empty() {
-            let common = orama_actors::secrets::of_service(&self.facts, &self.volume, &policy, vec![])?;
+            let common = orama_actors::shared::roles::of_service(&self.facts, &self.volume, &policy, vec![])?;
             for (path, text) in policy.private_files(&variables, &common) {
                 std::fs::create_dir_all(self.here(path.with_file_name("")))?;
                 let moved = str::from_utf8(&text).map(|text| self.here(text));

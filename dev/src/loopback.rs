@@ -47,7 +47,7 @@ impl Mesh for Loopback {
             .as_ref()
             .zip(config.addresses.first())
             .ok_or(MeshFailure("no key or no address".into()))?;
-        orama_actors::unlock::CALLS_FROM.get_or_init(|| own.addr());
+        orama_actors::shared::shares::CALLS_FROM.get_or_init(|| own.addr());
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(InterfaceStatus {
             name: "lo".into(),
             public_key: key.public(),

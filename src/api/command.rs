@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
-use orama_actors::boot::{Leave, LeaveRefused, ShutDown};
+use orama_actors::boot::{Leave, LeaveRefused};
 use orama_actors::custody::MayLeave;
 use orama_actors::services::{OrderError, ReloadService, RestartService, StartService, StopAll, StopService};
 use orama_actors::serving::close_if_empty;
 use orama_actors::shared::lifecycle::BootEvent;
+use orama_actors::shared::lifecycle::ShutDown;
 use orama_actors::shared::lifecycle::machine::{Event, Exit, Phase, Verdict};
 use orama_actors::shared::supervise::Unavailable;
 use orama_failure::chain as describe;

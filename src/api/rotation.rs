@@ -2,7 +2,8 @@
 //! `POST /v1/agent/rotation` switches the node to those secrets.
 
 use actix_web::{HttpResponse, web};
-use orama_actors::secrets::{self, SecretsError};
+use orama_actors::secrets::{self};
+use orama_actors::shared::facts::secrets::messages::SecretsError;
 use orama_failure::chain as describe;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::rotation::{Commit, Grant};

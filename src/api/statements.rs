@@ -4,7 +4,7 @@
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use orama_actors::boot::GetStatus;
-use orama_actors::statements::Taken;
+use orama_config::statement::Taken;
 use orama_failure::chain as describe;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::finalize::{FinalizeCommand, NodeRelease};

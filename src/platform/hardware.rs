@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use orama_actors::boot::{GetStatus, ShutDown};
+use orama_actors::boot::GetStatus;
 use orama_actors::enroll::preflight::Capacity;
 use orama_actors::registry::ActorRegistry;
 use orama_actors::registry::power_button::press_power_button;
 use orama_actors::service::SandboxLauncher;
 use orama_actors::shared::facts::{ClockFault, Facts};
+use orama_actors::shared::lifecycle::ShutDown;
 use orama_actors::shared::lifecycle::machine::{Exit, Phase};
 use orama_actors::shared::ports::{Console, Launcher};
 use orama_config::Config;

@@ -12,10 +12,9 @@ use std::time::{Duration, Instant};
 
 use orama_actors::registry::ActorRegistry;
 use orama_actors::shared::ports::Console;
+use orama_actors::shared::shares::GuardianClient;
 use orama_actors::shared::supervise::{INTENSITY, supervise};
-use orama_actors::unlock::{
-    Close, GuardianClient, Keeper, NodeSetup, Provision, Unlock, UnlockActor, UnlockSettings,
-};
+use orama_actors::unlock::{Close, Keeper, NodeSetup, Provision, Unlock, UnlockActor, UnlockSettings};
 use orama_keyshare::lifecycle::Guardian;
 use orama_keyshare::secret_name;
 use orama_mesh::PrivateKey;

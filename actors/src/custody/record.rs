@@ -19,7 +19,7 @@ use super::former::Former;
 use super::peers;
 use crate::describe;
 use crate::shared::admission::{Door, DoorSource};
-pub use crate::shared::record_problem::RecordProblem;
+use crate::shared::record_problem::RecordProblem;
 
 mod members;
 pub(super) mod rekey;

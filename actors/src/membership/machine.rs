@@ -27,7 +27,7 @@ pub(super) use self::recovery::conclude_recovery;
 pub(super) use self::requests::{Replies, Request};
 use crate::service::replicas::Record;
 use crate::shared::facts::Departure;
-use crate::statements::Accepted;
+use crate::shared::facts::ledger::Accepted;
 
 /// The pause between two rounds. The shorter pause below applies while a group has no leader or a change is
 /// under way.

@@ -19,8 +19,8 @@ use crate::describe;
 use crate::service::replicas::Record;
 use crate::service::seat::Seat;
 use crate::services::{RestartServiceBecause, ServicesActor};
+use crate::shared::facts::REGISTRY;
 use crate::shared::facts::{Departure, Identity, Member, NodeFacts, Profiles};
-use crate::shared::roles::REGISTRY;
 use crate::shared::supervise::Link;
 
 /// How long the alarm about a recovery or a refused statement stays raised.

@@ -8,7 +8,8 @@ use super::CommonServices;
 use crate::describe;
 use crate::service::replicas::Record;
 use crate::services::{ServicesActor, StartService, StopService};
-use crate::shared::roles::{GATEWAY, REGISTRY};
+use crate::shared::facts::GATEWAY;
+use crate::shared::facts::REGISTRY;
 use crate::shared::supervise::Link;
 
 /// Returns whether the data directory still exists, or a partly deleted copy of it does.

@@ -4,7 +4,7 @@
 use nix::sys::signal::Signal;
 
 use crate::shared::ports::{Exit, Usage};
-pub use crate::shared::refusals::Kill;
+use crate::shared::refusals::Kill;
 
 /// The profile's limits that status messages quote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -13,7 +13,8 @@ use crate::service::{self, ServiceActor, ServicePlan};
 use crate::shared::facts::origin::{Origin, Standing};
 use crate::shared::facts::{ServiceProfiles, ServiceStates};
 use crate::shared::ports::Console;
-use crate::shared::supervise::{GaveUp, INTENSITY, Link, RestartBook, supervise};
+use crate::shared::supervise::{INTENSITY, Link, RestartBook, supervise};
+use orama_runtime::GaveUp;
 
 /// A cloneable handle; all clones see the same actors.
 #[derive(Clone)]

@@ -14,7 +14,7 @@ use orama_volume::vault::VaultError;
 
 use self::machine::Progress;
 use crate::describe;
-pub use crate::shared::facts::ledger::messages::FinalizeError;
+use crate::shared::facts::ledger::messages::FinalizeError;
 use crate::shared::facts::{AlarmBook, Facts, LocalNode, OwnerDecisions, Statements};
 use crate::shared::ports::Slots;
 use crate::shared::state_file::StateFile;

@@ -19,7 +19,6 @@ use crate::describe;
 use crate::shared::facts::{
     ClusterMembership, Facts, LocalNode, Secrets, ServicePlacement, ServiceProfiles, Statements,
 };
-pub use crate::shared::facts::{GATEWAY, Machines, REGISTRY};
 use crate::shared::keyring::credentials;
 use crate::shared::ports::LaunchFailure;
 

@@ -11,7 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 pub(crate) use orama_runtime::lock;
 use orama_runtime::{Ending, Policy, Task, Tasks};
-pub use orama_runtime::{GaveUp, Intensity, RESTART_PAUSE, install_panic_hook};
+use orama_runtime::{GaveUp, Intensity};
 
 /// At most five restarts a minute. A transient panic is over by then, and a node that keeps panicking reboots
 /// soon enough for an operator at its console to see why.

@@ -14,7 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use orama_actors::custody::{PeersProblem, SetPeers};
 use orama_actors::shared::lifecycle::BootEvent;
 use orama_actors::shared::lifecycle::machine::{Event, Phase};
-use orama_actors::unlock::GUARDIAN_TIMEOUT;
+use orama_actors::shared::shares::GUARDIAN_TIMEOUT;
 use orama_config::settings::Settings;
 use orama_keyshare::VolumeKey;
 use orama_keyshare::lifecycle::Custody;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use orama_actors::custody::{CustodySettings, VerifyShares};
 use orama_actors::shared::lifecycle::machine::Phase;
-use orama_actors::unlock::{GUARDIAN_TIMEOUT, GuardianClient};
+use orama_actors::shared::shares::GUARDIAN_TIMEOUT;
+use orama_actors::shared::shares::GuardianClient;
 
 use crate::custody::{Powered, boot, fresh, set_peers, wait_custody};
 use crate::support::enrolled::enrolled;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::support::enrolled::enrolled;
 use crate::support::guardians::Guardians;
 use crate::support::{Options, power_on};
-use orama_actors::boot::ShutDown;
 use orama_actors::services::StopAll;
 use orama_actors::shared::lifecycle::BootEvent;
+use orama_actors::shared::lifecycle::ShutDown;
 use orama_actors::shared::lifecycle::machine::{Event, Exit, Phase, Verdict};
 use orama_testing::wait::{eventually, matching, until};
 

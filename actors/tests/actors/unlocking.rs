@@ -260,7 +260,7 @@ async fn a_node_that_waits_for_its_key_can_be_switched_off() {
     }
     let node = boot(base.path(), &guardians);
     node.wait_for(Phase::WaitingForPeers, SOON).await;
-    let order = orama_actors::boot::ShutDown { exit: Exit::PowerOff, why: "a test".into() };
+    let order = orama_actors::shared::lifecycle::ShutDown { exit: Exit::PowerOff, why: "a test".into() };
     node.registry.boot.ask(order).await.unwrap().unwrap();
     until("the power-off", || node.power.0.lock().unwrap().is_some()).await;
 }
@@ -393,7 +393,7 @@ async fn the_power_button_closes_the_volume_and_is_announced() {
 }
 
 async fn reboot(node: &Node) {
-    let order = orama_actors::boot::ShutDown { exit: Exit::Reboot, why: "a test".into() };
+    let order = orama_actors::shared::lifecycle::ShutDown { exit: Exit::Reboot, why: "a test".into() };
     node.registry.boot.ask(order).await.unwrap().unwrap();
     node.wait_for(Phase::Rebooting, SOON).await;
     until("the node reboots", || node.power.0.lock().unwrap().is_some()).await;

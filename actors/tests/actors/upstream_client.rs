@@ -1,6 +1,7 @@
 //! The guardian client against each version of upstream's guardian, and against ours.
 
-use orama_actors::unlock::{GUARDIAN_TIMEOUT, GuardianClient};
+use orama_actors::shared::shares::GUARDIAN_TIMEOUT;
+use orama_actors::shared::shares::GuardianClient;
 use orama_keyshare::collector::Failure;
 use orama_mesh::PrivateKey;
 use orama_protocol::GUARDIAN_PORT;

@@ -12,7 +12,7 @@ use orama_protocol::replicas::{Epoch, NoRecovery, Recovery, ReplicaState};
 use super::{Action, Halt, Step, View};
 use crate::membership::poll::Poll;
 use crate::service::replicas::Record;
-use crate::statements::Accepted;
+use crate::shared::facts::ledger::Accepted;
 
 /// A signed recovery that has not begun after this long is dropped.
 const RECOVERY_EXPIRES: Duration = Duration::from_secs(24 * 3600);

@@ -6,7 +6,7 @@ use orama_protocol::replicas::{NoRebuild, Verdict};
 
 use super::{Action, Halt, Step};
 use crate::service::replicas::Rebuilding;
-use crate::statements::Accepted;
+use crate::shared::facts::ledger::Accepted;
 
 impl Step<'_> {
     pub(super) fn begin_rebuild(&mut self) -> Result<(), Halt> {

@@ -74,7 +74,7 @@ fn screen() -> Result<Arc<Screen>, Failure> {
     // The budget's check needs `service running: `, which is a debug event.
     let filter = agent_log::filter().with_target("orama_actors::service", Level::DEBUG);
     tracing_subscriber::registry().with(layer).with(details).with(filter).init();
-    orama_actors::shared::supervise::install_panic_hook();
+    orama_runtime::install_panic_hook();
     Ok(Arc::new(Screen { terminal, log }))
 }
 

@@ -52,8 +52,12 @@ impl Processes {
                 !facts.placement.is_worker(&it.node_id) || facts.placement.runs_on(&it.node_id, service)
             });
             let others = others.map(|node| OtherNode { node_id: node.node_id, wg_ip: node.wg_ip.into() });
-            let common =
-                replica.certify(orama_actors::secrets::of_service(facts, volume, policy, others.collect())?);
+            let common = replica.certify(orama_actors::shared::roles::of_service(
+                facts,
+                volume,
+                policy,
+                others.collect(),
+            )?);
             for (path, text) in policy.expand_files(&variables, &common) {
                 orama_sandbox::write_private(&path, (policy.uid, policy.gid), text.as_bytes())?;
             }

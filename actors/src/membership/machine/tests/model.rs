@@ -13,7 +13,7 @@ use crate::membership::poll::{Poll, Report};
 use crate::service::group::{GroupMembers, ListError};
 use crate::service::replicas::{Record, address};
 use crate::shared::facts::Departure;
-use crate::statements::Accepted;
+use crate::shared::facts::ledger::Accepted;
 
 pub const TIMEOUT: Duration = Duration::from_secs(50);
 pub const SERVICE: &str = "registry";

@@ -7,7 +7,7 @@ use orama_protocol::replicas::{Epoch, Recovery};
 use super::super::{Duty, RoleSchedule, conclude_recovery};
 use super::model::{Cluster, Fault, SERVICE, TIMEOUT, UNIX_SECONDS, id};
 use crate::service::replicas::Record;
-use crate::statements::Accepted;
+use crate::shared::facts::ledger::Accepted;
 
 /// Runs only this node's agent, and returns its changes, followed by its alarms.
 fn changes(cluster: &mut Cluster, node: usize, seconds: u64) -> String {
