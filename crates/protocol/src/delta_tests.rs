@@ -27,7 +27,7 @@ fn list(peers: impl Iterator<Item = u8>, revision: u64) -> String {
 /// The length of the delta on the wire, after checking that it rebuilds the text.
 fn length(earlier: &str, text: &str) -> usize {
     let sent = serde_json::to_string(&Outline::of(earlier).delta(text)).unwrap();
-    assert!(serde_json::from_str::<PeerList>(&sent).is_err(), "an older agent must refuse it");
+    assert!(serde_json::from_str::<PeerList>(&sent).is_err(), "a delta must not pass for a whole list");
     assert_eq!(serde_json::from_str::<Delta>(&sent).unwrap().apply(earlier).as_deref(), Some(text));
     sent.len()
 }

@@ -119,10 +119,9 @@ impl NodeMessage {
 
     /// Returns the code if this is a refusal. A node can choose only among the codes that are about its enrollment.
     pub fn refusal(&self) -> Option<ErrorCode> {
-        use ErrorCode::{ClockMismatch, EnrollmentRefused, SealingKeyUnsupported};
         let Self::Refused { error_code, .. } = self else { return None };
-        let named = [ClockMismatch, SealingKeyUnsupported].into_iter().find(|code| code.name() == error_code);
-        Some(named.unwrap_or(EnrollmentRefused))
+        let is_clock = error_code == ErrorCode::ClockMismatch.name();
+        Some(if is_clock { ErrorCode::ClockMismatch } else { ErrorCode::EnrollmentRefused })
     }
 }
 

@@ -52,7 +52,7 @@ fn interpreter<'a>(segment: &Segment, file: &'a ReadCache<File>) -> Option<&'a [
 
 /// The error completes "the binary ...".
 fn segments(file: &ReadCache<File>) -> Result<&[Segment], &'static str> {
-    let header = FileHeader64::<LE>::parse(file).map_err(|_| "is not a 64-bit ELF program")?;
+    let header = FileHeader64::<LE>::parse(file).map_err(|_| "cannot be read as a 64-bit ELF program")?;
     if !header.is_little_endian() || header.e_machine(LE) != EM_X86_64 {
         return Err("is not an x86-64 program");
     }
