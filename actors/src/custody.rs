@@ -61,7 +61,9 @@ use heartbeats::Heartbeats;
 pub use peers::ListProblem;
 pub(crate) use presence::heard;
 use presence::{Candidates, LastHeard};
-pub use record::{Record, RecordProblem};
+pub use record::Record;
+
+use crate::shared::record_problem::RecordProblem;
 pub use renewal::{RenewRecovery, RenewalProblem};
 pub use verify::VerifyShares;
 pub use wallet::{ProofProblem, ProveWallet};

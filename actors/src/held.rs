@@ -12,10 +12,11 @@ use orama_volume::vault::VaultError;
 use orama_volume::{DataVolume, Held, HoldError, MacKey, MacMismatch, ProbeError, WriteStateError};
 use tokio::sync::oneshot;
 
-use crate::custody::{Record, RecordProblem};
+use crate::custody::Record;
 use crate::describe;
 use crate::shared::facts::{Facts, KeyReports, LocalNode, OwnerDecisions};
 use crate::shared::ports::Console;
+use crate::shared::record_problem::RecordProblem;
 use crate::shared::supervise::{Link, lock};
 use crate::wg::WgActor;
 

@@ -24,7 +24,7 @@ use orama_wallet::Address;
 pub use peers::routes;
 use zeroize::Zeroizing;
 
-use crate::custody::{Record, RecordProblem};
+use crate::custody::Record;
 use crate::describe;
 use crate::services::ServicesActor;
 use crate::shared::facts::Secrets;
@@ -37,6 +37,7 @@ use crate::shared::facts::{
     Statements,
 };
 use crate::shared::keyring as store;
+use crate::shared::record_problem::RecordProblem;
 use crate::shared::roles::NodeRoles;
 use crate::shared::socket::line_of;
 use crate::shared::supervise::{Link, RestartBook, Takes, Unavailable, in_turn, lock, supervise_forever};

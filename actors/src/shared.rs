@@ -23,4 +23,4 @@ pub mod seed;
 
 // Clients of other nodes and of their guardians.
 pub(crate) mod peers;
-pub(crate) mod shares;
+pub mod shares;

@@ -3,7 +3,7 @@
 
 use actix_web::{HttpResponse, web};
 use orama_actors::secrets::{self};
-use orama_actors::shared::facts::secrets::messages::SecretsError;
+use orama_actors::shared::facts::SecretsError;
 use orama_failure::chain as describe;
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::rotation::{Commit, Grant};

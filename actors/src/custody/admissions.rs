@@ -6,9 +6,10 @@ use std::path::Path;
 
 use orama_volume::EarlyState;
 
-use super::record::{Record, RecordProblem};
+use super::record::Record;
 use super::{PUBLISHER, newcomers};
 use crate::shared::facts::{ClusterMembership, Facts, Machine, ServicePlacement};
+use crate::shared::record_problem::RecordProblem;
 use crate::shared::roles::NodeRoles;
 
 /// Publishes the peers and their admissions. Call this before WireGuard or anything else learns of new

@@ -57,6 +57,7 @@ pub use self::profiles::Profiles;
 pub(crate) use self::profiles::{Active, Listed};
 pub(crate) use self::publisher::claim_publisher;
 pub use self::secrets::Secrets;
+pub use self::secrets::messages::SecretsError;
 pub use self::service_placement::{ClosedToData, ServicePlacement};
 pub use self::service_profiles::ServiceProfiles;
 pub use self::service_states::ServiceStates;

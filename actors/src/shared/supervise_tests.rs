@@ -51,7 +51,7 @@ const PATIENT: Intensity = Intensity { restarts: 3, within: Duration::from_secs(
 
 #[actix::test]
 async fn a_panic_closes_the_call_restarts_the_actor_and_spares_its_siblings() {
-    install_panic_hook();
+    orama_runtime::install_panic_hook();
     let book = RestartBook::default();
     let (first, second) = (Link::<Echo>::default(), Link::<Echo>::default());
     let unexpected = |gave_up: GaveUp| panic!("{gave_up}");

@@ -9,7 +9,7 @@ use actix_web::{App, HttpServer, web};
 use orama_actors::custody::Record;
 use orama_actors::registry::ActorRegistry;
 use orama_actors::secrets::{self};
-use orama_actors::shared::facts::secrets::messages::SecretsError;
+use orama_actors::shared::facts::SecretsError;
 use orama_actors::shared::facts::{ApiToken, Facts, Member, Scope};
 use orama_actors::shared::lifecycle::Load;
 use orama_actors::shared::lifecycle::machine::Phase;

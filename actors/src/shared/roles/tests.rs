@@ -19,6 +19,7 @@ use crate::settings::Shipped;
 use crate::shared::admission::Door;
 use crate::shared::admission::invited::{self, HOLDER, OWNER, key};
 use crate::shared::facts::publisher::Publisher;
+use crate::shared::facts::{GATEWAY, REGISTRY};
 use crate::shared::facts::{Identity, Machine};
 use crate::stand_in;
 
