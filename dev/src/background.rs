@@ -13,7 +13,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::cluster::{LAST_LINE, Up};
-use crate::{Failure, escape, say};
+use crate::{Failure, quote, say};
 
 /// Holds the process id of the cluster, and stays locked for as long as the cluster or one of its nodes runs.
 const PID_FILE: &str = "pid";
@@ -24,9 +24,9 @@ const STOP_LIMIT: Duration = Duration::from_secs(90);
 pub fn claim(folder: &Path) -> Result<File, Failure> {
     let mut file = File::options().append(true).create(true).open(folder.join(PID_FILE))?;
     if !lock(&file)? {
-        let quoted = escape(std::path::absolute(folder)?.display());
+        let quoted = quote(std::path::absolute(folder)?.display());
         return Err(format!(
-            "cannot start the cluster: one is already running there; stop it with `orama dev down --folder '{quoted}'`"
+            "cannot start the cluster: one is already running there; stop it with `orama dev down --folder {quoted}`"
         )
         .into());
     }

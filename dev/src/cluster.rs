@@ -16,7 +16,7 @@ use tokio::process::Command;
 
 use crate::node::REBOOT;
 use crate::place::{self, Place};
-use crate::{Failure, background, escape, host, say};
+use crate::{Failure, background, host, quote, say};
 
 const BANNER: &str =
     "DEVELOPMENT CLUSTER: no encryption at rest, no WireGuard, no sandbox. Keep nothing of value in it.";
@@ -219,7 +219,7 @@ impl Cluster {
         say(&format!("API         {gateway}/v1/openapi.json"));
         let token = format!("{folder}/machine-1/mounted/agent/agent.token");
         say(&format!("agents      http://{agent}:9998 and up (token in {token})"));
-        say(&format!("{LAST_LINE}orama dev down --folder '{}'", escape(folder)));
+        say(&format!("{LAST_LINE}orama dev down --folder {}", quote(folder)));
     }
 }
 

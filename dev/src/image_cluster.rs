@@ -23,7 +23,7 @@ use self::folder::MARK;
 use crate::cluster::LAST_LINE;
 use crate::place::{DEFAULT_FOLDER, Place};
 use crate::segment::{BRIDGE, Port, Subnet};
-use crate::{Failure, background, escape, machine, say};
+use crate::{Failure, background, machine, quote, say};
 
 const BANNER: &str = "DEVELOPMENT CLUSTER: the data volumes are NOT ENCRYPTED, and the image's programs run on \
                       this machine's kernel. Keep nothing of value in it.";
@@ -89,15 +89,15 @@ pub fn run(image: &Path, count: u8, place: &Place, cli: PathBuf) -> Result<(), F
         say(&machines.switch((number, true, false))?);
     }
     // In a checkout, the CLI is not in the path of sudo.
-    let (quoted, orama) = (escape(folder.display()), escape(machines.cli.display()));
+    let (quoted, orama) = (quote(folder.display()), quote(machines.cli.display()));
     say("\nenroll      with `orama node enroll`, without sudo, and the first with --genesis");
     say(&format!(
         "this host   {}, as the machines see it; they reach nothing else",
         subnet.address(host::OCTET)
     ));
-    say(&format!("console     sudo tail -f '{quoted}/machine-1/console.log'"));
-    say(&format!("power cut   sudo '{orama}' dev power off 1 --folder '{quoted}'"));
-    say(&format!("{LAST_LINE}sudo '{orama}' dev down --folder '{quoted}'    # deletes the disks"));
+    say(&format!("console     sudo tail -f {quoted}/machine-1/console.log"));
+    say(&format!("power cut   sudo {orama} dev power off 1 --folder {quoted}"));
+    say(&format!("{LAST_LINE}sudo {orama} dev down --folder {quoted}    # deletes the disks"));
     loop {
         let (client, _) = socket.accept()?;
         let request = serde_json::from_reader::<_, Request>((&client).take(MESSAGE_LIMIT_BYTES));

@@ -120,9 +120,9 @@ impl Command {
     }
 }
 
-/// For use between single quotes in a shell.
-fn escape(text: impl ToString) -> String {
-    text.to_string().replace('\'', r"'\''")
+/// One word of a shell.
+fn quote(text: impl ToString) -> String {
+    shlex::try_quote(&text.to_string()).expect("no path or address has a NUL").into_owned()
 }
 
 /// Prints a line. A detached cluster outlives the reader of its output, so a failed write is ignored.

@@ -11,7 +11,7 @@ use orama_protocol::WIREGUARD_PORT;
 use orama_wallet::keystore::Cost;
 use orama_wallet::{Keystore, SecretKey};
 
-use crate::{Failure, escape};
+use crate::{Failure, quote};
 
 pub const DEFAULT_FOLDER: &str = "orama-dev";
 const GATEWAY_PORT: u16 = 8443;
@@ -101,7 +101,7 @@ pub fn furnish(place: &Place) -> Result<(), Failure> {
     for (name, text) in orama_policy::Sets::BUILTIN {
         keep(&format!("policies/sets/{name}.toml"), text)?;
     }
-    let exports = variables(place).map(|(name, value)| format!("export {name}='{}'\n", escape(value)));
+    let exports = variables(place).map(|(name, value)| format!("export {name}={}\n", quote(value)));
     orama_files::replace(&place.folder.join("env"), exports.concat().as_bytes(), 0o600)?;
     let (own, folder) = (place.address(1), place.folder.display());
     let config = format!(

@@ -268,7 +268,7 @@ fn output(action: &str, command: &mut Command) -> Result<Vec<u8>, Failure> {
 
 /// The path as one word of the shell.
 fn quoted(path: &Path) -> String {
-    format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
+    shlex::try_quote(&path.to_string_lossy()).expect("no path has a NUL").into_owned()
 }
 
 fn text<'a>(answer: &'a Value, field: &str) -> Result<&'a str, Failure> {
