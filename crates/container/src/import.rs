@@ -4,6 +4,8 @@
 mod archive;
 mod index;
 mod layers;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
 use std::fs::File;
