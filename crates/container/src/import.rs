@@ -2,12 +2,13 @@
 //! one temporary file, and their names and modes only into the manifest.
 
 mod archive;
+mod budget;
 mod index;
 mod layers;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write as _};
 use std::path::Path;
@@ -16,6 +17,7 @@ use orama_policy::Entrypoint;
 use orama_protocol::images::Wanted;
 
 use self::archive::Archive;
+use self::budget::Budgets;
 use self::layers::Flattened;
 use crate::pack::{self, Source};
 use crate::{BYTES_MAX, ENTRIES_MAX, Hash, Permit, Store, hash_blocks, invalid, manifest};
@@ -34,7 +36,7 @@ pub struct Image {
 pub struct Files {
     contents: File,
     /// The offset and the size of each object in `contents`.
-    objects: HashMap<Hash, (u64, u64)>,
+    objects: BTreeMap<Hash, (u64, u64)>,
 }
 
 /// What an image says about itself that only a first profile takes over.
@@ -55,13 +57,13 @@ pub type Progress<'a> = &'a dyn Fn(usize, usize);
 struct Spool {
     file: BufWriter<File>,
     length: u64,
-    objects: HashMap<Hash, (u64, u64)>,
+    objects: BTreeMap<Hash, (u64, u64)>,
 }
 
 impl Spool {
     fn new() -> io::Result<Self> {
         let file = BufWriter::with_capacity(1 << 20, tempfile::tempfile().map_err(no_room)?);
-        Ok(Self { file, length: 0, objects: HashMap::new() })
+        Ok(Self { file, length: 0, objects: BTreeMap::new() })
     }
 
     fn finish(self) -> io::Result<Files> {
@@ -130,14 +132,18 @@ impl Image {
     }
 
     fn flatten(archive: &Archive, progress: Progress<'_>) -> io::Result<Self> {
-        let index::Listing { layers, entrypoint, mut hints } = index::read(archive)?;
-        let (mut spool, mut tree) = (Spool::new()?, Flattened::default());
+        let index::Listing { layers, archive_bytes, entrypoint, mut hints } = index::read(archive)?;
+        // A command or environment that is too long is refused before the layers are read.
+        manifest::write(&entrypoint, &[])?;
+        let budgets = Budgets::new(archive_bytes);
+        let (mut spool, mut tree) = (Spool::new()?, Flattened::new(&budgets));
         for (number, layer) in (1..).zip(&layers) {
             progress(number, layers.len());
             let named = |error: io::Error| io::Error::new(error.kind(), format!("layer {number}: {error}"));
-            layer.read(archive, |input| tree.apply(input, &mut spool)).map_err(named)?;
+            layer.read(archive, &budgets.layers, |input| tree.apply(input, &mut spool)).map_err(named)?;
         }
-        hints.volumes = Vec::from_iter(hints.volumes.iter().filter_map(|path| tree.real_path(path)));
+        let volumes = hints.volumes.iter().filter_map(|path| tree.real_path(path).transpose());
+        hints.volumes = volumes.collect::<io::Result<_>>()?;
         let (entries, bytes) = tree.entries()?;
         let (id, _) = spool.add(&manifest::write(&entrypoint, &entries)?[..])?;
         Ok(Self { id, entrypoint, hints, bytes, entries: entries.len(), files: spool.finish()? })

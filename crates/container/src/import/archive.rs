@@ -1,24 +1,32 @@
 //! Finds the members of an image's archive or folder by name. An archive that is compressed or cannot seek is first
 //! copied to a temporary file.
 
+use std::cell::Cell;
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
 use std::path::{Component, Path, PathBuf};
 
+use super::budget::{Budget, Metered};
 use super::no_room;
+use crate::manifest::TARGET_BYTES_MAX;
 use crate::{BYTES_MAX, invalid};
 
 /// Layers may replace each other's files, so an archive can be larger than its image.
 pub(super) const UNPACKED_BYTES_MAX: u64 = 2 * BYTES_MAX;
 const MEMBERS_MAX: usize = 10_000;
-/// The limit for a member's headers, which the tar crate holds in memory.
-pub(super) const HEADER_BYTES_MAX: u64 = 1 << 20;
+/// The limit for the headers of all members, which end up in memory.
+const HEADERS_BYTES_MAX: u64 = 32 << 20;
 const LINKS_MAX: usize = 8;
 
 pub(super) enum Archive {
     Folder(PathBuf),
-    Tar(File, HashMap<PathBuf, Member>),
+    Tar {
+        file: File,
+        members: HashMap<PathBuf, Member>,
+        /// Its size as it was given, which may be compressed.
+        bytes: u64,
+    },
 }
 
 pub(super) enum Member {
@@ -63,16 +71,23 @@ impl Archive {
             return Ok(Self::Folder(path.into()));
         }
         let mut file = File::open(path)?;
-        if !file.metadata()?.is_file() {
+        let status = file.metadata()?;
+        if !status.is_file() {
             return Self::read(file);
         }
         let is_compressed = decompress(&file)?.1;
         file.rewind()?;
-        if is_compressed { Self::read(file) } else { Self::list(file) }
+        if is_compressed { Self::read(file) } else { Self::list(file, status.len()) }
     }
 
     pub fn read(input: impl Read) -> io::Result<Self> {
-        let (mut input, mut copy) = (decompress(input)?.0, tempfile::tempfile().map_err(no_room)?);
+        let given = Cell::new(0);
+        let count = |length: u64| -> io::Result<()> {
+            given.set(given.get() + length);
+            Ok(())
+        };
+        let (mut input, mut copy) =
+            (decompress(Metered(input, count))?.0, tempfile::tempfile().map_err(no_room)?);
         let (mut block, mut length) = (Vec::new(), 0);
         let damaged = |error| invalid(format!("the archive is truncated or damaged: {error}"));
         while input.by_ref().take(1 << 20).read_to_end(&mut block).map_err(damaged)? > 0 {
@@ -84,19 +99,26 @@ impl Archive {
             if length > UNPACKED_BYTES_MAX {
                 return Err(invalid(format!("the archive is over {} GiB", UNPACKED_BYTES_MAX >> 30)));
             }
+            Budget::unpacked(given.get()).spend(length)?;
             copy.write_all(&block).map_err(no_room)?;
             block.clear();
         }
         copy.rewind()?;
-        Self::list(copy)
+        Self::list(copy, given.get())
     }
 
-    fn list(file: File) -> io::Result<Self> {
+    fn list(file: File, bytes: u64) -> io::Result<Self> {
         let (length, mut members) = (file.metadata()?.len(), HashMap::new());
         let truncated = || invalid("the archive is truncated or damaged");
-        let mut archive = tar::Archive::new(&file);
+        let refusal = format!("the archive's headers are over {} MiB", HEADERS_BYTES_MAX >> 20);
+        let headers = Budget::new(HEADERS_BYTES_MAX, refusal);
+        let mut archive = tar::Archive::new(Metered(&file, |length: u64| headers.spend(length)));
         for (index, entry) in archive.entries_with_seek()?.enumerate() {
-            let entry = entry.map_err(|_| if index == 0 { not_an_archive() } else { truncated() })?;
+            let entry = entry.map_err(|error| match error.kind() {
+                io::ErrorKind::InvalidData => error,
+                _ if index == 0 => not_an_archive(),
+                _ => truncated(),
+            })?;
             let (start, size, kind) = (entry.raw_file_position(), entry.size(), entry.header().entry_type());
             if start.saturating_add(size) > length {
                 return Err(truncated());
@@ -110,9 +132,20 @@ impl Archive {
                 Some(target) if kind.is_hard_link() => Member::Link(target.into()),
                 _ => Member::File { start, size },
             };
+            if matches!(&member, Member::Link(target) if target.as_os_str().len() > TARGET_BYTES_MAX) {
+                return Err(invalid("the archive has a link that Linux does not allow"));
+            }
             members.insert(path, member);
         }
-        if members.is_empty() { Err(not_an_archive()) } else { Ok(Self::Tar(file, members)) }
+        if members.is_empty() { Err(not_an_archive()) } else { Ok(Self::Tar { file, members, bytes }) }
+    }
+
+    /// Returns its size as it was given, unless it is a folder.
+    pub fn bytes(&self) -> Option<u64> {
+        match self {
+            Self::Folder(_) => None,
+            Self::Tar { bytes, .. } => Some(*bytes),
+        }
     }
 
     /// Returns `None` if there is no such member. Only one member can be read at a time.
@@ -122,9 +155,9 @@ impl Archive {
         let (file, members) = match self {
             Self::Folder(folder) => {
                 let path = Some(folder.join(path)).filter(|path| path.is_file());
-                return path.map(|path| Ok(File::open(path)?.take(u64::MAX))).transpose();
+                return path.map(|path| Ok(File::open(&path)?.take(path.metadata()?.len()))).transpose();
             }
-            Self::Tar(file, members) => (file, members),
+            Self::Tar { file, members, .. } => (file, members),
         };
         for _ in 0..LINKS_MAX {
             match members.get(&path) {

@@ -1,6 +1,7 @@
 //! Finds the one image for x86-64 Linux in a Docker or OCI layout, and verifies every digest on the way to its layers.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, Read};
 
 use orama_policy::Entrypoint;
@@ -9,17 +10,25 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use sha2::{Digest as _, Sha256};
 
 use super::Hints;
-use super::archive::{Archive, UNPACKED_BYTES_MAX, decompress, no_image};
+use super::archive::{Archive, decompress, no_image};
+use super::budget::{Budget, Metered};
 use crate::{Hash, invalid};
 
 const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
+/// Parsed JSON can take many times its size in memory.
+const ALL_DOCUMENTS_BYTES_MAX: u64 = 16 << 20;
 /// The most indexes and manifests that are read.
 const DOCUMENTS_MAX: usize = 256;
 const LAYERS_MAX: usize = 256;
+const VOLUMES_MAX: usize = 256;
+/// A longer name of an image is ignored. Registries allow less than half of this.
+const NAME_BYTES_MAX: usize = 1024;
 const NAME_KEYS: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];
 
 pub(super) struct Listing {
     pub layers: Vec<Layer>,
+    /// The size of the archive, or of the layers in a folder.
+    pub archive_bytes: u64,
     pub entrypoint: Entrypoint,
     pub hints: Hints,
 }
@@ -135,17 +144,18 @@ impl Blob {
         Self { digest: name.trim_end_matches(".json").parse().ok(), path }
     }
 
-    fn open(&self, archive: &Archive) -> io::Result<impl Read + use<>> {
+    fn open(&self, archive: &Archive) -> io::Result<io::Take<File>> {
         archive.member(&self.path)?.ok_or_else(|| invalid(format!("{:.200} is missing", self.path)))
     }
 
-    fn parse<T: DeserializeOwned>(&self, archive: &Archive) -> io::Result<T> {
+    fn parse<T: DeserializeOwned>(&self, archive: &Archive, documents: &Budget) -> io::Result<T> {
         let (what, mut bytes) = (format!("{:.200}", self.path), Vec::new());
         if self.open(archive)?.take(DOCUMENT_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64
             > DOCUMENT_BYTES_MAX
         {
             return Err(invalid(format!("{what} is over {} MiB", DOCUMENT_BYTES_MAX >> 20)));
         }
+        documents.spend(bytes.len() as u64)?;
         check_digest(&what, Hash::of(&bytes), self.digest)?;
         serde_json::from_slice(&bytes).map_err(|error| invalid(format!("{what} is malformed: {error}")))
     }
@@ -160,39 +170,48 @@ impl Candidate {
 }
 
 /// Returns the archive's images. Those that an index lists for another platform go into `foreign` instead.
-fn candidates(archive: &Archive, foreign: &mut Vec<String>) -> io::Result<Vec<Candidate>> {
+fn candidates(
+    archive: &Archive,
+    documents: &Budget,
+    foreign: &mut Vec<String>,
+) -> io::Result<Vec<Candidate>> {
     if archive.member("manifest.json")?.is_some() {
         let of_docker = |DockerImage { config, repo_tags, layers }| Candidate {
             name: repo_tags.into_iter().flatten().next(),
             config: Blob::named(config),
             layers: layers.into_iter().flatten().map(Blob::named).collect(),
         };
-        return Ok(match Blob::named("manifest.json".into()).parse(archive)? {
+        return Ok(match Blob::named("manifest.json".into()).parse(archive, documents)? {
             ManifestFile::Docker(images) => images.into_iter().take(DOCUMENTS_MAX).map(of_docker).collect(),
             ManifestFile::Folder(document) => Vec::from_iter(Candidate::of(document, "", None)?),
         });
     }
     archive.member("index.json")?.ok_or_else(no_image)?;
+    let too_many = || invalid(format!("it has more than {DOCUMENTS_MAX} manifests"));
     let (mut waiting, mut found) = (vec![(Blob::named("index.json".into()), None::<String>)], Vec::new());
     for _ in 0..DOCUMENTS_MAX {
         let Some((blob, name)) = waiting.pop() else { return Ok(found) };
-        let mut document: Document = blob.parse(archive)?;
+        let mut document: Document = blob.parse(archive, documents)?;
         for inner in document.manifests.take().into_iter().flatten() {
             let own = NAME_KEYS.iter().find_map(|key| inner.annotations.as_ref()?.get(*key).cloned());
+            let own = own.filter(|name| name.len() <= NAME_BYTES_MAX);
             match inner.platform.as_ref().and_then(Platform::foreign) {
                 Some(platform) => foreign.push(platform),
+                None if waiting.len() == DOCUMENTS_MAX => return Err(too_many()),
                 None => waiting.push((Blob::of("blobs/sha256/", &inner)?, name.clone().or(own))),
             }
         }
         found.extend(Candidate::of(document, "blobs/sha256/", name)?);
     }
-    Err(invalid(format!("it has more than {DOCUMENTS_MAX} manifests")))
+    Err(too_many())
 }
 
 pub(super) fn read(archive: &Archive) -> io::Result<Listing> {
     let (mut foreign, mut usable) = (Vec::new(), Vec::<(Candidate, Configuration)>::new());
-    for candidate in candidates(archive, &mut foreign)? {
-        let configuration: Configuration = candidate.config.parse(archive)?;
+    let refusal = format!("its JSON files together are over {} MiB", ALL_DOCUMENTS_BYTES_MAX >> 20);
+    let documents = Budget::new(ALL_DOCUMENTS_BYTES_MAX, refusal);
+    for candidate in candidates(archive, &documents, &mut foreign)? {
+        let configuration: Configuration = candidate.config.parse(archive, &documents)?;
         match configuration.platform.foreign() {
             Some(platform) => foreign.push(platform),
             None if usable.iter().any(|(other, _)| other.config == candidate.config) => {}
@@ -223,12 +242,30 @@ pub(super) fn read(archive: &Archive) -> io::Result<Listing> {
             "it has {has} layers and digests for {lists}; the limit is {LAYERS_MAX}"
         )));
     }
-    let layer = |(blob, diff_id): (Blob, &String)| {
-        blob.open(archive).and_then(|_| Ok(Layer { diff_id: digest(diff_id)?, blob }))
-    };
-    let layers = layers.into_iter().zip(&diff_ids).map(layer).collect::<io::Result<_>>()?;
+    let layer = |(blob, diff_id): (Blob, &String)| digest(diff_id).map(|diff_id| Layer { blob, diff_id });
+    let layers = layers.into_iter().zip(&diff_ids).map(layer).collect::<io::Result<Vec<_>>>()?;
+    let archive_bytes = measure(archive, &layers)?;
     let (entrypoint, hints) = describe(configuration.config.unwrap_or_default(), name);
-    Ok(Listing { layers, entrypoint, hints })
+    if hints.volumes.len() > VOLUMES_MAX {
+        return Err(invalid(format!("it has more than {VOLUMES_MAX} volumes")));
+    }
+    Ok(Listing { layers, archive_bytes, entrypoint, hints })
+}
+
+/// Returns the archive's size. It fails if a layer is missing, or if the compressed ones are out of proportion to it.
+fn measure(archive: &Archive, layers: &[Layer]) -> io::Result<u64> {
+    let (mut distinct, mut compressed) = (BTreeMap::new(), 0_u64);
+    for layer in layers {
+        let stored = layer.blob.open(archive)?;
+        let size = stored.limit();
+        distinct.insert(layer.diff_id, size);
+        if decompress(stored).is_ok_and(|(_, is_compressed)| is_compressed) {
+            compressed = compressed.saturating_add(size);
+        }
+    }
+    let bytes = archive.bytes().unwrap_or_else(|| distinct.into_values().fold(0, u64::saturating_add));
+    Budget::compressed(bytes).spend(compressed)?;
+    Ok(bytes)
 }
 
 fn describe(process: Process, name: Option<String>) -> (Entrypoint, Hints) {
@@ -273,11 +310,13 @@ impl Layer {
     pub fn read(
         &self,
         archive: &Archive,
+        unpacked: &Budget,
         apply: impl FnOnce(&mut dyn Read) -> io::Result<()>,
     ) -> io::Result<()> {
         let digest = self.blob.digest.filter(|digest| *digest != self.diff_id);
         let mut stored = Hashing(self.blob.open(archive)?, digest.map(|_| Sha256::new()));
-        let mut plain = Hashing(decompress(&mut stored)?.0.take(UNPACKED_BYTES_MAX), Some(Sha256::new()));
+        let metered = Metered(decompress(&mut stored)?.0, |length: u64| unpacked.spend(length));
+        let mut plain = Hashing(metered, Some(Sha256::new()));
         let applied = apply(&mut plain);
         // A limit or a path is refused at once. Other errors usually mean a damaged layer, which its digest names.
         if applied.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
