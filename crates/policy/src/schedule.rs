@@ -92,6 +92,40 @@ mod tests {
     }
 
     #[test]
+    fn the_times_are_those_of_debians_cron() {
+        for row in include_str!("schedule/debian.txt").lines().filter(|row| !row.starts_with('#')) {
+            let columns = Vec::from_iter(row.split('|').map(str::trim));
+            let schedule = Schedule::parse(columns[0], columns[1]).unwrap();
+            let times = Vec::from_iter(columns[2].split(' ').map(second));
+            for (&before, &time) in times.iter().zip(&times[1..]) {
+                // The middle of two times can be in the second pass of a repeated hour.
+                for between in [before, before.midpoint(time), time - 1] {
+                    assert_eq!(schedule.next_after(between), Some(time), "after {between}: {row}");
+                    if before != times[0] {
+                        assert_eq!(schedule.last_until(between), Some(before), "until {between}: {row}");
+                    }
+                }
+                assert_eq!(schedule.last_until(time), Some(time), "{row}");
+            }
+        }
+    }
+
+    /// Debian's cron refuses these, ignores a part of them, or never runs them.
+    #[test]
+    fn what_the_previous_release_accepted_still_loads() {
+        for (expression, expected) in [
+            ("5/30 0 * * *", Some("2027-01-01T00:05Z")),
+            ("0 0 L * ?", Some("2027-01-31T00:00Z")),
+            ("0 0 * * 1#2", Some("2027-01-11T00:00Z")),
+            ("0 0 * * fri-sun", Some("2027-01-02T00:00Z")),
+            ("0 0 30 2 */2", None),
+        ] {
+            let next = Schedule::parse(expression, "UTC").unwrap().next_after(second("2027-01-01T00:00Z"));
+            assert_eq!(next, expected.map(second), "{expression}");
+        }
+    }
+
+    #[test]
     fn an_impossible_schedule_is_refused() {
         for expression in
             ["", "* * * *", "0 * * * * *", "60 * * * *", "0 0 30 2 *", "*/0 * * * *", "@reboot", "é * * * *"]

@@ -35,6 +35,7 @@ mod scripting;
 mod sealing;
 mod service;
 mod support;
+mod tasks;
 mod tls;
 mod trust_disk;
 mod unseal;

@@ -133,6 +133,32 @@ fn no_step_of_the_clocks_repeats_a_run_or_hides_a_missed_one() {
     assert_eq!(world.problem(), "");
 }
 
+/// The previous release runs this from Friday the 15th on, when the world starts. Its first time is 40 hours later.
+fn on_the_third_sunday(task: &mut NodeTask) {
+    task.terms.schedule = Some("0 * 15-21 * */7".into());
+    task.terms.catch_up_seconds = Some(60);
+}
+
+#[test]
+fn a_time_that_only_the_previous_release_has_is_neither_run_nor_missed() {
+    for seconds in [1, HOUR / 2] {
+        let mut world = World::new(on_the_third_sunday);
+        world.record.pending = Some(START - 1);
+        assert_eq!(world.at(seconds).problem(), "");
+        assert_eq!(world.hours([40]).started, [40]);
+        assert_eq!(world.problem(), "");
+    }
+}
+
+#[test]
+fn a_leader_of_the_previous_release_finds_no_time_to_catch_up() {
+    let mut world = World::new(on_the_third_sunday);
+    assert!(world.hours([1, 5]).started.is_empty());
+    assert_eq!(world.record.seen, START + 5 * HOUR);
+    let record = world.record.clone();
+    assert_eq!(world.at(5 * HOUR + 30).record, record, "a round between two times writes nothing");
+}
+
 #[test]
 fn only_the_last_missed_run_is_caught_up_and_only_in_time() {
     let mut world = World::new(hourly);
