@@ -1,25 +1,37 @@
-//! A cron expression in a time zone. Times are seconds since 1970, and nothing here reads a clock.
+//! A cron expression in a time zone, with the meaning that it has for Debian's cron.
+//! Times are seconds since 1970, and nothing here reads a clock.
 
-use croner::Cron;
-use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use croner::parser::{CronParser, CronParserBuilder, FixedTimeRule, Seconds, Year};
+use croner::{Cron, Direction};
+use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, ZonedDateTime};
 
 const TEXT_LIMIT_BYTES: usize = 200;
 /// 2025-01-01. An expression that has no time after it has none at all.
 const ANY_TIME: i64 = 1_735_689_600;
+/// The largest change of the clocks that cron(8) takes for summer time.
+const CLOCK_CHANGE_MAX_SECONDS: i64 = 3 * 3600;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     cron: Cron,
     zone: TimeZone,
     expression: String,
+    /// Each of its times comes once, also if a change of the clocks skips or repeats it.
+    is_time_of_day: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum ScheduleError {
     Expression(String),
     TimeZone,
+}
+
+/// It also accepts what cron does not, such as `5/10` for `5-59/10`.
+fn parser() -> CronParserBuilder {
+    let parser = CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed);
+    parser.sloppy_ranges(true).fixed_time_rule(FixedTimeRule::NoWildcard)
 }
 
 impl Schedule {
@@ -32,13 +44,24 @@ impl Schedule {
         if !expression.trim_start().starts_with('@') && expression.split_whitespace().count() != 5 {
             return Err(wrong("it needs five fields: minute, hour, day, month and weekday".into()));
         }
-        // As in cron, `5/10` means `5-59/10`, and only an expression with `*` or a step runs in both passes of a repeated hour.
-        let parser =
-            CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).sloppy_ranges(true);
-        let cron = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build().parse(expression);
-        let cron = cron.map_err(|error| wrong(error.to_string()))?;
-        let schedule = Self { cron, zone, expression: expression.into() };
-        schedule.next_after(ANY_TIME).map(|_| schedule).ok_or_else(|| wrong("that day never comes".into()))
+        let cron = parser().build().parse(expression).map_err(|error| wrong(error.to_string()))?;
+        // The previous release's meaning decides what loads. So `0 0 30 2 */2` does, and never runs, as in cron.
+        let previous = Self { cron, zone, expression: expression.into(), is_time_of_day: false };
+        previous.next_after(ANY_TIME).ok_or_else(|| wrong("that day never comes".into()))?;
+        let fields = Vec::from_iter(expression.split_whitespace());
+        let [minute, hour, day, _, weekday] = fields[..] else { return Ok(previous) };
+        // Both of cron's rules look only at a field's first character, so `*/2` and `1-31/2` differ.
+        let needs_both_days = day.starts_with('*') || weekday.starts_with('*');
+        let is_time_of_day = !minute.starts_with('*') && !hour.starts_with('*');
+        let cron = parser().dom_and_dow(needs_both_days).build().parse(expression);
+        Ok(Self { cron: cron.map_err(|error| wrong(error.to_string()))?, is_time_of_day, ..previous })
+    }
+
+    /// Returns the expression as the previous release reads it. There a day field with a step, such as `*/2`, adds its
+    /// days to the other's, and any step in the minutes or hours follows the clock.
+    pub fn in_previous_release(&self) -> Option<Self> {
+        let cron = parser().build().parse(&self.expression).ok()?;
+        Some(Self { cron, is_time_of_day: false, ..self.clone() })
     }
 
     pub fn expression(&self) -> &str {
@@ -49,13 +72,40 @@ impl Schedule {
         self.zone.iana_name().unwrap_or("UTC")
     }
 
+    pub fn contains(&self, time: i64) -> bool {
+        self.next_after(time.saturating_sub(1)) == Some(time)
+    }
+
     pub fn next_after(&self, time: i64) -> Option<i64> {
+        if self.is_time_of_day {
+            return self.times_of_day(time, Direction::Forward)?.find(|next| *next > time);
+        }
         Some(self.cron.find_next_occurrence(&self.local(time)?, false).ok()?.timestamp().as_second())
     }
 
     /// Returns the last time that is not after `time`.
     pub fn last_until(&self, time: i64) -> Option<i64> {
+        if self.is_time_of_day {
+            // In the second pass of a repeated hour, later times of day have already come.
+            let from = time.saturating_add(CLOCK_CHANGE_MAX_SECONDS);
+            return self.times_of_day(from, Direction::Backward)?.find(|last| *last <= time);
+        }
         Some(self.cron.find_previous_occurrence(&self.local(time)?, true).ok()?.timestamp().as_second())
+    }
+
+    /// Searches the wall clock's times. croner's own search in a zone loses a skipped time if the gap ends on the next day.
+    fn times_of_day(&self, from: i64, direction: Direction) -> Option<impl Iterator<Item = i64>> {
+        let from = self.zone.to_datetime(Timestamp::from_second(from).ok()?);
+        Some(self.cron.iter_from(from, direction).map_while(move |wall| self.first_reached(wall)))
+    }
+
+    /// Returns when the wall clock first shows this time, or jumps over it.
+    fn first_reached(&self, wall: DateTime) -> Option<i64> {
+        let earlier = self.zone.to_ambiguous_timestamp(wall).earlier().ok()?;
+        if self.zone.to_datetime(earlier) == wall {
+            return Some(earlier.as_second());
+        }
+        Some(self.zone.following(earlier).next()?.timestamp().as_second())
     }
 
     fn local(&self, time: i64) -> Option<ZonedDateTime> {

@@ -4,6 +4,7 @@
 //! * `has_checked_options` in the reply to a step of a `files` backup;
 //! * `began_with_record` in a node's record of finalizing;
 //! * `was_finalized` in the backup schedule, and the gateway's `registry/previous_release.rs`;
+//! * a task's `Schedule::in_previous_release`, and the gateway's `skip_previous_times`;
 //! * the empty table of declarations in the settings.
 
 use schemars::JsonSchema;

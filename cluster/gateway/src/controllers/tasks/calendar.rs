@@ -59,6 +59,19 @@ impl Record {
         self.runs.iter_mut().for_each(|run| run.ticket.clear());
     }
 
+    /// Passes over the times that the schedule has only in the previous release. A leader of that release may have left
+    /// one pending, and after a rollback it would report those after `seen` as missed.
+    fn skip_previous_times(&mut self, now: i64) {
+        let Some(schedule) = self.schedule() else { return };
+        let Some(previous) = schedule.in_previous_release() else { return };
+        let is_obsolete = |time: i64| previous.contains(time) && !schedule.contains(time);
+        self.pending = self.pending.filter(|due| !is_obsolete(*due));
+        let has_passed = previous.last_until(now).is_some_and(|last| last > self.seen && is_obsolete(last));
+        if has_passed && self.next_time().is_none_or(|next| next > now) {
+            self.seen = now;
+        }
+    }
+
     /// Makes the last time that has come the pending one.
     pub(super) fn follow_schedule(&mut self, now: i64) {
         if now < self.seen {
@@ -71,6 +84,7 @@ impl Record {
             }
             self.seen = now;
         }
+        self.skip_previous_times(now);
         if let Some(first) = self.next_time().filter(|first| *first <= now) {
             let last = self
                 .schedule()
