@@ -238,7 +238,13 @@ impl TaskRun {
         let (exit, cause) = runner.supervise(&run, self.stop_order()).await;
         let is_out_of_memory = run.child.usage().oom_kills > 0;
         let _ended = orama_runtime::blocking(move || drop(run)).await;
-        let _drained = timeout(COLLECT_TIMEOUT, output.drained()).await;
+        if timeout(COLLECT_TIMEOUT, output.drained()).await.is_err() {
+            self.states.edit_task_runs(PUBLISHER, |runs| {
+                if let Some(entry) = runs.get_mut(&self.id) {
+                    entry.is_cut = true;
+                }
+            });
+        }
         let (exit_status, how) = match exit {
             Exit::Code(code) => (u8::try_from(code).ok(), format!("exit code {code}")),
             Exit::Signal(_) if is_out_of_memory => (Some(137), "it ran out of memory".into()),
@@ -361,5 +367,6 @@ pub fn output(states: &ServiceStates, query: &OutputQuery) -> Option<RunOutput> 
         outcome: RunOutcome { id: query.id.clone(), ..outcome },
         data: base64::engine::general_purpose::STANDARD.encode(bytes),
         end,
+        is_cut: entry.is_cut,
     })
 }

@@ -132,8 +132,13 @@ impl Output {
 
     /// Writes text as it is, in any format. Returns false once stdout takes no more, so that a stream can end.
     pub fn write(&self, text: &str) -> bool {
+        self.write_bytes(text.as_bytes())
+    }
+
+    /// Like [`Self::write`], for a data stream.
+    pub fn write_bytes(&self, bytes: &[u8]) -> bool {
         clear_bar();
-        stdout::write(text.as_bytes())
+        stdout::write(bytes)
     }
 
     /// Runs one node's part of a command. For JSON Lines, its result and its failure become one

@@ -239,4 +239,6 @@ pub struct RunOutput {
     /// The bytes before `end`, in Base64.
     pub data: String,
     pub end: u64,
+    /// The node gave up waiting for the last bytes, which may be missing.
+    pub is_cut: bool,
 }

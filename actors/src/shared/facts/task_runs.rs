@@ -25,6 +25,8 @@ pub(crate) struct Entry {
     /// The state in which it is to end, and why.
     pub stop: Option<(RunState, String)>,
     pub output: Arc<Mutex<Tail>>,
+    /// An attempt has ended before its pipe was read to the end.
+    pub is_cut: bool,
 }
 
 pub(crate) struct Runs {
@@ -79,7 +81,7 @@ impl Runs {
         (outcome.id, (outcome.state, outcome.detail)) = (order.id.clone(), ending.unwrap_or_default());
         let (number, service, must_start) = (self.accepted, order.service.clone(), outcome.is_running());
         let (image, output) = (plan.unwrap_or_default(), Arc::new(Mutex::new(Tail::new(FOLLOWED_BYTES))));
-        self.entries.push_back(Entry { number, service, image, outcome, stop: None, output });
+        self.entries.push_back(Entry { number, service, image, outcome, stop: None, output, is_cut: false });
         self.accepted += 1;
         if self.entries.len() - self.running().count() > ENDED_MAX
             && let Some(oldest) = self.entries.iter().position(|entry| !entry.outcome.is_running())

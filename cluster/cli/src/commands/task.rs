@@ -3,6 +3,8 @@
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::{Args, Subcommand};
 use orama_protocol::tasks::{
     RunState, TASK_RUN_PATH, TASK_STOP_PATH, TaskRequest, TaskRun, TaskStatus, is_name,
@@ -12,13 +14,13 @@ use serde_json::json;
 use crate::clients::gateway::{self, Gateway};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
-use crate::shared::task_runs;
+use crate::shared::task_runs::{self, Followed};
 use crate::suggest;
 use crate::text::{self, printable, printable_lines};
 
 const EXIT_CODES: &str = "\
-The exit code is the task's. It is 1 if the task has none or was interrupted, 5 if no such task exists, and 6 if its node stops
-answering. Ctrl-C leaves the task running.";
+The exit code is the task's. It is 1 if the task has none or was interrupted, or if it succeeded but a part of its output is
+missing. It is 5 if no such task exists, and 6 if its node stops answering. Ctrl-C leaves the task running.";
 
 #[derive(Subcommand)]
 pub enum TaskCommand {
@@ -120,20 +122,38 @@ impl Named {
             .next(format!("see `{}`", suggest::command(&["task", "list"])))
     }
 
+    fn incomplete(&self) -> Failure {
+        let what = format!("cannot print the whole output of {}: a part is missing", self.task);
+        Failure::new(Exit::Failed, what)
+            .next("the task itself has succeeded; see the service's log, or have the task write to a file")
+    }
+
     fn follow(&self, gateway: &Gateway, run: &TaskRun, output: &Output) -> Result<ExitCode, Failure> {
-        let (mut all, is_terminal) = (String::new(), std::io::stdout().is_terminal());
-        let show = |text: &str| match () {
-            () if output.json() => all.push_str(text),
-            () if is_terminal => _ = output.write(&printable_lines(text)),
-            () => _ = output.write(text),
+        let is_terminal = std::io::stdout().is_terminal();
+        let mut all = Vec::new();
+        let show = |bytes: &[u8]| {
+            if output.json() {
+                all.extend_from_slice(bytes);
+            } else if is_terminal {
+                output.write(&printable_lines(&String::from_utf8_lossy(bytes)));
+            } else {
+                output.write_bytes(bytes);
+            }
         };
-        let mut run = run.clone();
-        run.outcome = task_runs::follow(gateway, &self.service, &run, output, show)?;
+        let Followed { outcome, is_complete } = task_runs::follow(gateway, &self.service, run, output, show)?;
+        let run = TaskRun { outcome, ..run.clone() };
         if output.json() {
-            output.answer(&json!({ "run": run, "output": all }), "");
+            let encoded = std::str::from_utf8(&all).is_err().then(|| STANDARD.encode(&all));
+            let answer = json!({
+                "run": run,
+                "output": String::from_utf8_lossy(&all),
+                "output_base64": encoded,
+                "is_complete": is_complete,
+            });
+            output.answer(&answer, "");
         }
         if run.outcome.state == RunState::Succeeded {
-            return Ok(ExitCode::SUCCESS);
+            return if is_complete { Ok(ExitCode::SUCCESS) } else { Err(self.incomplete()) };
         }
         let what = format!(
             "{} has not succeeded ({} on {}): {}",

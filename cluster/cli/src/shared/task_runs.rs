@@ -16,6 +16,7 @@ use crate::wait::Wait;
 const POLL: Duration = Duration::from_millis(200);
 /// How long a run is followed while its node does not answer.
 const SILENCE_LIMIT: Duration = Duration::from_secs(300);
+const REST_IS_MISSING: &str = "the node cannot show the rest of the output; see the service's log";
 
 pub fn list(gateway: &Gateway, service: Option<&str>) -> Result<Vec<TaskStatus>, Failure> {
     let path = service
@@ -23,16 +24,23 @@ pub fn list(gateway: &Gateway, service: Option<&str>) -> Result<Vec<TaskStatus>,
     Ok(gateway.read::<TaskList>(&path, "cannot list the tasks")?.tasks)
 }
 
-/// Hands the run's output to `show` until the run has ended, and returns how it did. No piece ends within a character.
+pub struct Followed {
+    pub outcome: RunOutcome,
+    /// Whether all of the output was shown. If not, a warning has said what is missing.
+    pub is_complete: bool,
+}
+
+/// Hands the run's output to `show`, unchanged, until the run has ended. Only the last piece can end within a character.
 pub fn follow(
     gateway: &Gateway,
     service: &str,
     run: &TaskRun,
     output: &Output,
-    mut show: impl FnMut(&str),
-) -> Result<RunOutcome, Failure> {
+    mut show: impl FnMut(&[u8]),
+) -> Result<Followed, Failure> {
     let (node_id, id, silence) = (&run.node_id, &run.outcome.id, || Wait::up_to(SILENCE_LIMIT));
     let (mut offset, mut wait, mut held) = (0, silence(), Vec::new());
+    let mut is_complete = true;
     let outcome = loop {
         let path =
             format!("{NODE_TASK_OUTPUT_PATH}?node_id={node_id}&service={service}&id={id}&offset={offset}");
@@ -42,14 +50,20 @@ pub fn follow(
             let bytes = base64::engine::general_purpose::STANDARD.decode(&piece.data).unwrap_or_default();
             if let skipped @ 1.. = piece.end.saturating_sub(offset + bytes.len() as u64) {
                 output.warning(&format!("{} of output are only in the service's log", size(skipped)));
+                is_complete = false;
             }
             held.extend(&bytes);
-            show(&take_text(&mut held));
+            show(&take_whole_characters(&mut held));
             (offset, wait) = (piece.end, silence());
-            match piece.outcome.is_running() {
-                false => break piece.outcome,
-                true if bytes.is_empty() => _ = Wait::up_to(POLL).every(POLL).again_quietly(),
-                true => {}
+            if !piece.outcome.is_running() {
+                if piece.is_cut {
+                    output.warning(REST_IS_MISSING);
+                    is_complete = false;
+                }
+                break piece.outcome;
+            }
+            if bytes.is_empty() {
+                _ = Wait::up_to(POLL).every(POLL).again_quietly();
             }
             continue;
         }
@@ -57,7 +71,8 @@ pub fn follow(
         let listed = list(&gateway.with_patience(Duration::ZERO), Some(service));
         let mut runs = listed.iter().flatten().flat_map(|task| &task.runs);
         if let Some(ended) = runs.find(|it| it.outcome.id == *id && !it.outcome.is_running()) {
-            output.warning("the node cannot show the rest of the output; see the service's log");
+            output.warning(REST_IS_MISSING);
+            is_complete = false;
             break ended.outcome.clone();
         }
         if !wait.again(&printable(&format!("waiting for {node_id} to answer"), 200)) {
@@ -67,15 +82,15 @@ pub fn follow(
             );
         }
     };
-    show(&String::from_utf8_lossy(&held));
-    Ok(outcome)
+    show(&held);
+    Ok(Followed { outcome, is_complete })
 }
 
 /// Takes all but an incomplete last character.
-fn take_text(bytes: &mut Vec<u8>) -> String {
+fn take_whole_characters(bytes: &mut Vec<u8>) -> Vec<u8> {
     let incomplete = bytes.utf8_chunks().last().map_or(0, |chunk| chunk.invalid().len());
     let rest = bytes.split_off(bytes.len() - incomplete);
-    String::from_utf8_lossy(&std::mem::replace(bytes, rest)).into_owned()
+    std::mem::replace(bytes, rest)
 }
 
 #[cfg(test)]
@@ -85,9 +100,10 @@ mod tests {
         for cut in 0..=7 {
             let (first, second) = "a€€".as_bytes().split_at(cut);
             let mut held = first.to_vec();
-            let text = super::take_text(&mut held);
+            let take = |held: &mut Vec<u8>| String::from_utf8(super::take_whole_characters(held)).unwrap();
+            let text = take(&mut held);
             held.extend(second);
-            assert_eq!(text + &super::take_text(&mut held), "a€€");
+            assert_eq!(text + &take(&mut held), "a€€");
         }
     }
 }

@@ -276,8 +276,11 @@ impl Deployment<'_> {
         let Some((task, run)) = runs.find(|(_, run)| is_due(run)) else { return Ok(()) };
         followed.push(run.outcome.id.clone());
         output.progress(&printable(&format!("{}: running the task {task}", run.node_id), 200));
-        let show =
-            |text: &str| printable_lines(text).lines().for_each(|line| output.progress(&format!("  {line}")));
+        let show = |bytes: &[u8]| {
+            for line in printable_lines(&String::from_utf8_lossy(bytes)).lines() {
+                output.progress(&format!("  {line}"));
+            }
+        };
         task_runs::follow(gateway, name, run, output, show).map(drop)
     }
 
