@@ -1,6 +1,7 @@
-//! A task's output is a data stream: it arrives unchanged, or the command fails.
+//! A task's output is a data stream: it arrives unchanged, or `task run` fails.
 
 use std::process::Command;
+use std::sync::Mutex;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Answer, FakeGateway, Orama, error, ok};
 
+const RUN: [&str; 4] = ["task", "run", "shop", "dump"];
 const OUTPUT: [&str; 4] = ["task", "output", "shop", "dump"];
 const AS_JSON: [&str; 5] = ["--json", "task", "output", "shop", "dump"];
 
@@ -15,13 +17,22 @@ fn piece(bytes: &[u8], end: usize, state: &str) -> Answer {
     ok(&json!({ "id": "a", "state": state, "data": STANDARD.encode(bytes), "end": end }).to_string())
 }
 
-/// The last run of `dump` has succeeded, and `read` has its output from an offset on.
+/// Each run of `dump` succeeds, and `read` has its output from an offset on.
 fn gateway(read: impl Fn(usize) -> Answer + Send + 'static) -> FakeGateway {
-    let run = json!({ "id": "a", "state": "succeeded", "node_id": "node-10.0.0.4" });
-    let list = json!({ "tasks": [{ "service": "shop", "task": "dump", "runs": [run] }] });
-    FakeGateway::start(move |request, _| match request.line.split_once("&offset=") {
-        Some((_, offset)) => read(offset.parse().unwrap()),
-        None => ok(&list.to_string()),
+    let last_id = Mutex::new(json!("a"));
+    FakeGateway::start(move |request, _| {
+        if let Some((_, offset)) = request.line.split_once("&offset=") {
+            return read(offset.parse().unwrap());
+        }
+        let mut id = last_id.lock().unwrap();
+        let is_start = request.line == "POST /v1/service/task/run";
+        if is_start {
+            *id = serde_json::from_str::<Value>(&request.body).unwrap()["id"].clone();
+        }
+        let run = json!({ "id": *id, "state": "succeeded", "node_id": "node-10.0.0.4" });
+        let task = json!({ "service": "shop", "task": "dump", "runs": [run] });
+        let answer = if is_start { task } else { json!({ "tasks": [task] }) };
+        ok(&answer.to_string())
     })
 }
 
@@ -64,7 +75,7 @@ fn json_has_the_bytes_of_output_that_is_not_text() {
 }
 
 #[test]
-fn output_with_a_missing_part_is_printed_and_fails_the_command() {
+fn a_missing_part_fails_only_a_run_into_a_pipe() {
     let cut = json!({ "id": "a", "state": "succeeded", "data": "Yg==", "end": 2, "is_cut": true });
     for (first, second, printed) in [
         (piece(b"a", 9, "running"), piece(b"b", 10, "succeeded"), "ab"),
@@ -73,11 +84,15 @@ fn output_with_a_missing_part_is_printed_and_fails_the_command() {
         (piece(b"a", 1, "running"), error(404, "no such run"), "a"),
     ] {
         let gateway = gateway(move |offset| if offset == 0 { first.clone() } else { second.clone() });
-        let ran = Orama::new().at(&gateway, &OUTPUT);
-        assert_eq!((ran.code, ran.out.as_str()), (1, printed), "{ran:?}");
-        assert!(ran.err.contains("cannot print the whole output of dump"), "{ran:?}");
-        let ran = Orama::new().at(&gateway, &AS_JSON);
-        let answer: Value = serde_json::from_str(&ran.out).unwrap();
-        assert_eq!((ran.code, &answer["is_complete"]), (1, &json!(false)), "{ran:?}");
+        for (command, code) in [(RUN, 1), (OUTPUT, 0)] {
+            let ran = Orama::new().at(&gateway, &command);
+            assert_eq!((ran.code, ran.out.as_str()), (code, printed), "{ran:?}");
+            assert!(ran.err.contains("the service's log"), "{ran:?}");
+            assert_eq!(ran.err.contains("cannot print the whole output of dump"), code == 1, "{ran:?}");
+
+            let ran = Orama::new().at(&gateway, &[&["--json"][..], &command[..]].concat());
+            let answer: Value = serde_json::from_str(&ran.out).unwrap();
+            assert_eq!((ran.code, &answer["is_complete"]), (0, &json!(false)), "{ran:?}");
+        }
     }
 }
