@@ -19,8 +19,18 @@ use crate::suggest;
 use crate::text::{self, printable, printable_lines};
 
 const EXIT_CODES: &str = "\
-The exit code is the task's. It is 1 if the task has none or was interrupted, or if it succeeded but a part of its output is
-missing. It is 5 if no such task exists, and 6 if its node stops answering. Ctrl-C leaves the task running.";
+The exit code is the task's. It is 1 if the task has none or was interrupted, 5 if no such task exists, and 6 if its node stops
+answering. Ctrl-C leaves the task running.";
+const MISSING_OUTPUT: &str = "\
+Without --json, the exit code is also 1 if the task has succeeded but a pipe or a file did not get all of its output.";
+
+/// How much of a run's output a command promises.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Extent {
+    Whole,
+    /// What the node still has.
+    End,
+}
 
 #[derive(Subcommand)]
 pub enum TaskCommand {
@@ -31,7 +41,7 @@ pub enum TaskCommand {
         service: Option<String>,
     },
     /// Runs a task now on one node, and prints its output.
-    #[command(after_help = EXIT_CODES)]
+    #[command(after_help = format!("{EXIT_CODES}\n\n{MISSING_OUTPUT}"))]
     Run {
         #[command(flatten)]
         task: Named,
@@ -77,7 +87,7 @@ pub fn run(command: TaskCommand, gateway: &Gateway, output: &Output) -> Result<E
             let started = printable(&format!("{} runs on {}", task.task, run.node_id), 200);
             if !no_wait {
                 output.progress(&started);
-                return task.follow(gateway, run, output);
+                return task.follow(gateway, run, Extent::Whole, output);
             }
             output.answer(&json!(run), &started);
         }
@@ -88,6 +98,7 @@ pub fn run(command: TaskCommand, gateway: &Gateway, output: &Output) -> Result<E
             return task.follow(
                 gateway,
                 &status.and_then(|mut it| it.runs.pop()).ok_or_else(|| task.no_run())?,
+                Extent::End,
                 output,
             );
         }
@@ -128,7 +139,13 @@ impl Named {
             .next("the task itself has succeeded; see the service's log, or have the task write to a file")
     }
 
-    fn follow(&self, gateway: &Gateway, run: &TaskRun, output: &Output) -> Result<ExitCode, Failure> {
+    fn follow(
+        &self,
+        gateway: &Gateway,
+        run: &TaskRun,
+        extent: Extent,
+        output: &Output,
+    ) -> Result<ExitCode, Failure> {
         let is_terminal = std::io::stdout().is_terminal();
         let mut all = Vec::new();
         let show = |bytes: &[u8]| {
@@ -153,7 +170,13 @@ impl Named {
             output.answer(&answer, "");
         }
         if run.outcome.state == RunState::Succeeded {
-            return if is_complete { Ok(ExitCode::SUCCESS) } else { Err(self.incomplete()) };
+            // A terminal shows the warning, and JSON has `is_complete`. A pipe has only the exit code.
+            let must_be_complete = extent == Extent::Whole && !is_terminal && !output.json();
+            return if must_be_complete && !is_complete {
+                Err(self.incomplete())
+            } else {
+                Ok(ExitCode::SUCCESS)
+            };
         }
         let what = format!(
             "{} has not succeeded ({} on {}): {}",
