@@ -3,13 +3,16 @@
 
 use croner::parser::{CronParser, CronParserBuilder, FixedTimeRule, Seconds, Year};
 use croner::{Cron, Direction};
-use jiff::civil::DateTime;
+use jiff::civil::{DateTime, datetime};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, ZonedDateTime};
 
 const TEXT_LIMIT_BYTES: usize = 200;
 /// 2025-01-01. An expression that has no time after it has none at all.
 const ANY_TIME: i64 = 1_735_689_600;
+/// Every date falls on every weekday within 28 years, in leap years and in others.
+const CYCLE_START: DateTime = datetime(2025, 1, 1, 0, 0, 0, 0);
+const CYCLE_END: DateTime = datetime(2053, 1, 1, 0, 0, 0, 0);
 /// The largest change of the clocks that cron(8) takes for summer time.
 const CLOCK_CHANGE_MAX_SECONDS: i64 = 3 * 3600;
 
@@ -20,6 +23,8 @@ pub struct Schedule {
     expression: String,
     /// Each of its times comes once, also if a change of the clocks skips or repeats it.
     is_time_of_day: bool,
+    /// It has no time at all. croner would search for one until the year 5000.
+    is_empty: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -46,22 +51,42 @@ impl Schedule {
         }
         let cron = parser().build().parse(expression).map_err(|error| wrong(error.to_string()))?;
         // The previous release's meaning decides what loads. So `0 0 30 2 */2` does, and never runs, as in cron.
-        let previous = Self { cron, zone, expression: expression.into(), is_time_of_day: false };
+        let previous =
+            Self { cron, zone, expression: expression.into(), is_time_of_day: false, is_empty: false };
         previous.next_after(ANY_TIME).ok_or_else(|| wrong("that day never comes".into()))?;
         let fields = Vec::from_iter(expression.split_whitespace());
-        let [minute, hour, day, _, weekday] = fields[..] else { return Ok(previous) };
+        let [minute, hour, day, month, weekday] = fields[..] else { return Ok(previous) };
         // Both of cron's rules look only at a field's first character, so `*/2` and `1-31/2` differ.
         let needs_both_days = day.starts_with('*') || weekday.starts_with('*');
         let is_time_of_day = !minute.starts_with('*') && !hour.starts_with('*');
-        let cron = parser().dom_and_dow(needs_both_days).build().parse(expression);
-        Ok(Self { cron: cron.map_err(|error| wrong(error.to_string()))?, is_time_of_day, ..previous })
+        let parse = |text: &str| {
+            parser()
+                .dom_and_dow(needs_both_days)
+                .build()
+                .parse(text)
+                .map_err(|error| wrong(error.to_string()))
+        };
+        let schedule = Self { cron: parse(expression)?, is_time_of_day, ..previous };
+        let midnights = parse(&format!("0 0 {day} {month} {weekday}"))?;
+        Ok(Self { is_empty: !schedule.ever_comes(&midnights), ..schedule })
+    }
+
+    /// Looks at one cycle of the calendar. `midnights` matches the beginning of each of the schedule's days.
+    fn ever_comes(&self, midnights: &Cron) -> bool {
+        let is_in_cycle = |wall: &DateTime| *wall < CYCLE_END;
+        let days = std::iter::successors(Some(CYCLE_START), |day| day.tomorrow().ok());
+        let first = days.take_while(is_in_cycle).find(|day| midnights.is_time_matching(day).unwrap_or(false));
+        let Some(first) = first else { return false };
+        // Summer time can skip all times of a schedule that follows the clock.
+        let mut walls = self.cron.iter_from(first, Direction::Forward).take_while(is_in_cycle);
+        self.is_time_of_day || walls.any(|wall| self.first_shown(wall).is_some())
     }
 
     /// Returns the expression as the previous release reads it. There a day field with a step, such as `*/2`, adds its
     /// days to the other's, and any step in the minutes or hours follows the clock.
     pub fn in_previous_release(&self) -> Option<Self> {
         let cron = parser().build().parse(&self.expression).ok()?;
-        Some(Self { cron, is_time_of_day: false, ..self.clone() })
+        Some(Self { cron, is_time_of_day: false, is_empty: false, ..self.clone() })
     }
 
     pub fn expression(&self) -> &str {
@@ -77,6 +102,9 @@ impl Schedule {
     }
 
     pub fn next_after(&self, time: i64) -> Option<i64> {
+        if self.is_empty {
+            return None;
+        }
         if self.is_time_of_day {
             return self.times_of_day(time, Direction::Forward)?.find(|next| *next > time);
         }
@@ -85,6 +113,9 @@ impl Schedule {
 
     /// Returns the last time that is not after `time`.
     pub fn last_until(&self, time: i64) -> Option<i64> {
+        if self.is_empty {
+            return None;
+        }
         if self.is_time_of_day {
             // In the second pass of a repeated hour, later times of day have already come.
             let from = time.saturating_add(CLOCK_CHANGE_MAX_SECONDS);
@@ -101,11 +132,16 @@ impl Schedule {
 
     /// Returns when the wall clock first shows this time, or jumps over it.
     fn first_reached(&self, wall: DateTime) -> Option<i64> {
+        self.first_shown(wall).or_else(|| {
+            let before_jump = self.zone.to_ambiguous_timestamp(wall).earlier().ok()?;
+            Some(self.zone.following(before_jump).next()?.timestamp().as_second())
+        })
+    }
+
+    /// Returns `None` if the clocks jump over this time.
+    fn first_shown(&self, wall: DateTime) -> Option<i64> {
         let earlier = self.zone.to_ambiguous_timestamp(wall).earlier().ok()?;
-        if self.zone.to_datetime(earlier) == wall {
-            return Some(earlier.as_second());
-        }
-        Some(self.zone.following(earlier).next()?.timestamp().as_second())
+        (self.zone.to_datetime(earlier) == wall).then_some(earlier.as_second())
     }
 
     fn local(&self, time: i64) -> Option<ZonedDateTime> {
@@ -172,6 +208,25 @@ mod tests {
         ] {
             let next = Schedule::parse(expression, "UTC").unwrap().next_after(second("2027-01-01T00:00Z"));
             assert_eq!(next, expected.map(second), "{expression}");
+        }
+    }
+
+    #[test]
+    fn only_a_schedule_that_never_comes_is_not_searched() {
+        for (expression, expected) in [
+            ("0 0 30 2 */2", None),
+            ("0 0 */31 * 1#2", None),
+            ("* 2 25-31 3 */7", None),
+            ("0 2 25-31 3 */7", Some("2027-03-28T01:00Z")),
+            ("0 0 29 2 */7", Some("2032-02-28T23:00Z")),
+        ] {
+            let schedule = Schedule::parse(expression, "Europe/Berlin").unwrap();
+            assert_eq!(schedule.is_empty, expected.is_none(), "{expression}");
+            assert_eq!(
+                schedule.next_after(second("2027-01-01T00:00Z")),
+                expected.map(second),
+                "{expression}"
+            );
         }
     }
 
