@@ -11,6 +11,7 @@ mod elections;
 mod enroll;
 mod enroll_resumed;
 mod enroll_several;
+mod env_files;
 mod environments;
 mod errors;
 mod failover;

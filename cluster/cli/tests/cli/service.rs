@@ -17,7 +17,7 @@ const SET: &str = "version = 1\nname = \"own\"\n[[allow]]\nsyscalls = [\"read\"]
 const NODES: [&str; 2] = ["node-10.0.0.1", "node-10.0.0.2"];
 
 /// 0x11 is the owner, and 0x22 the wallet of `FAKE_RW=another`.
-fn wallet(byte: u8) -> Address {
+pub fn wallet(byte: u8) -> Address {
     SecretKey::from_bytes(&[byte; 32]).unwrap().public_key().address()
 }
 
@@ -31,6 +31,10 @@ fn cluster(signers: &[u8], silent: Value) -> FakeGateway {
         signers: signers.iter().map(|byte| wallet(*byte).to_string()).collect(),
         threshold: signers.len() as u8,
     };
+    cluster_of(release, silent)
+}
+
+pub fn cluster_of(release: ReleaseProfile, silent: Value) -> FakeGateway {
     let held = Mutex::new(None::<OwnerStatement>);
     FakeGateway::start(move |request, _| {
         let mut held = held.lock().unwrap();
@@ -114,13 +118,13 @@ fn read(orama: &Orama, gateway: &FakeGateway, command: &str) -> Ran {
 }
 
 #[track_caller]
-fn change(orama: &Orama, gateway: &FakeGateway, command: &str, code: i32) -> Ran {
+pub fn change(orama: &Orama, gateway: &FakeGateway, command: &str, code: i32) -> Ran {
     let ran = orama.at(gateway, &command.split(' ').chain(["--yes", "--rw", fake_rw()]).collect::<Vec<_>>());
     assert_eq!(ran.code, code, "{ran:?}");
     ran
 }
 
-fn submitted(gateway: &FakeGateway) -> usize {
+pub fn submitted(gateway: &FakeGateway) -> usize {
     gateway.requests().iter().filter(|request| request.line == "POST /v1/cluster/statement").count()
 }
 
