@@ -154,6 +154,13 @@ fn user(report: &mut Report<'_>, user: &Spanned<raw::User>) -> (u32, u32) {
     (uid, user.get_ref().gid.as_ref().map_or(uid, |gid| id("gid", gid)))
 }
 
+/// Returns whether a profile can set this environment variable. Those with `LD_` would steer the dynamic loader.
+pub fn is_variable_name(name: &str) -> bool {
+    name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
+        && name.bytes().next().is_some_and(|b| !b.is_ascii_digit())
+        && !name.starts_with("LD_")
+}
+
 fn environment(
     report: &mut Report<'_>,
     entries: &BTreeMap<Spanned<String>, Spanned<String>>,
@@ -169,9 +176,7 @@ fn environment(
         plain.chain(secrets.iter().take(SECRET_VARIABLES_MAX).map(|entry| (entry, true)))
     {
         let text = name.get_ref();
-        let good = text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
-            && text.bytes().next().is_some_and(|b| !b.is_ascii_digit());
-        if !good || text.starts_with("LD_") {
+        if !is_variable_name(text) {
             report.add(name.span(), format!("`{text}` cannot be an environment variable here"));
         }
         let value = match is_secret {

@@ -47,6 +47,7 @@ use std::ops::Deref;
 
 pub use backup::{Backup, BackupFormat, BackupPrograms, Command};
 pub use call::{Call, Shape, address_argument, path_arguments};
+pub use check::is_variable_name;
 pub use cluster_secret::{ClusterSecret, Common, OtherNode};
 pub use credentials::{CREDENTIAL_LIMIT_BYTES, is_credential_name, stored_credential};
 pub use diff::{Change, Direction, diff};

@@ -3,15 +3,16 @@
 mod env_file;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use orama_files::{read_bytes_from, read_secret_from};
 use orama_policy::{CREDENTIAL_LIMIT_BYTES, stored_credential};
-use orama_protocol::statement::SECRET_LIMIT_BYTES;
 use zeroize::Zeroizing;
 
+use self::env_file::{Environment, Reading};
 use crate::bounded;
 
 /// By name, as the settings store them.
@@ -61,17 +62,43 @@ pub fn read_pairs(pairs: &[String], is_exact: bool) -> Result<Values, String> {
     Ok(values)
 }
 
-pub fn read_env_file(path: &Path) -> Result<Values, String> {
-    let text =
-        bounded::read_secret_or_stdin(path, 2 * SECRET_LIMIT_BYTES as u64).map_err(|it| it.to_string());
-    let values = text.and_then(|text| env_file::parse(&text)).and_then(|variables| {
-        let entry = |(name, value): (String, Zeroizing<String>)| match stored(value.as_bytes()) {
-            Ok(value) => Ok((name, value)),
-            Err(why) => Err(format!("{name}: {why}")),
+/// The credentials of a `.env` file.
+#[derive(Default)]
+pub struct EnvFile {
+    pub values: Values,
+    /// By name: the file and the line that set it, as a message shows them.
+    pub lines: BTreeMap<String, String>,
+}
+
+/// Warns of each value that is not the file's literal text.
+pub fn read_env_file(path: &Path) -> Result<EnvFile, String> {
+    let failed = |why: String| format!("cannot read {}: {why}", path.display());
+    let text = bounded::read_secret_or_stdin(path, env_file::LIMIT_BYTES as u64);
+    let text = text.map_err(|error| failed(error.to_string()))?;
+    let mut file = EnvFile::default();
+    for (name, variable) in env_file::parse(&text, &environment()).map_err(failed)? {
+        let line = format!("{}, line {}", path.display(), variable.line);
+        let warn = |how: &str| {
+            crate::output::warn(&format!(
+                "{line}: {name} {how}, as in Compose and unlike in release 0.6; a value in single quotes stays as it is"
+            ));
         };
-        variables.into_iter().map(entry).collect()
-    });
-    values.map_err(|why| format!("cannot read {}: {why}", path.display()))
+        match variable.reading {
+            Reading::Literal => {}
+            Reading::Changed => warn("is changed by a $, a backslash, a # or a space"),
+            Reading::FromEnvironment => warn("depends on this command's environment"),
+        }
+        file.values.insert(name.clone(), stored_credential(variable.value.as_bytes()));
+        file.lines.insert(name, line);
+    }
+    Ok(file)
+}
+
+fn environment() -> Environment {
+    let as_text = |(name, value): (OsString, OsString)| {
+        Some((name.into_string().ok()?, Zeroizing::new(value.into_string().ok()?)))
+    };
+    std::env::vars_os().filter_map(as_text).collect()
 }
 
 fn too_large() -> String {

@@ -69,6 +69,27 @@ pub fn release_policies(
     by_release.into_values().map(read).collect()
 }
 
+/// Returns the profiles that these settings can give the service, on any node and with each release that one runs.
+pub fn policies(
+    gateway: &Gateway,
+    state: &ClusterStatements,
+    settings: &Settings,
+    name: &str,
+) -> Result<Vec<Policy>, Failure> {
+    let ids = state.nodes.keys().chain(state.silent.keys());
+    let mut services = Vec::from_iter(ids.map(|id| settings.service_on(id, name)));
+    services.dedup();
+    let by_release =
+        BTreeMap::from_iter(holders(state, name).into_iter().rev().map(|(id, it)| (&it.base, id)));
+    let mut policies = Vec::new();
+    for node_id in by_release.into_values() {
+        let release = release_profile(gateway, node_id, name)?;
+        let resolved = services.iter().filter_map(|service| service.resolve(&release, &state.cluster).ok());
+        policies.extend(resolved.map(|it| it.policy));
+    }
+    Ok(policies)
+}
+
 /// The nodes that answered and whose release has this service.
 pub fn holders<'a>(state: &'a ClusterStatements, name: &str) -> Vec<(&'a String, &'a ProfileInUse)> {
     state.nodes.iter().filter_map(|(id, node)| Some((id, node.profiles.get(name)?))).collect()

@@ -54,12 +54,14 @@ pub fn with_names(text: &str, names: &[String]) -> Result<String, String> {
     Ok(format!("{}\n\n{comment}\n[https]\nnames = {list}\nport = {port}\n", text.trim_end()))
 }
 
+pub fn uses_credential(text: &str, name: &str) -> bool {
+    ['}', ':'].iter().any(|end| text.contains(&format!("${{credential.{name}{end}")))
+}
+
 /// Returns the profile with a variable for each of these credentials, unless it uses that one already.
 pub fn with_variables<'a>(text: &str, names: impl Iterator<Item = &'a String>) -> Result<String, String> {
     let (profile, mut lines) = (read(text)?, String::new());
-    let is_used =
-        |name: &String| ['}', ':'].iter().any(|end| text.contains(&format!("${{credential.{name}{end}")));
-    for name in names.filter(|name| !is_used(name)) {
+    for name in names.filter(|name| !uses_credential(text, name)) {
         if profile.secret_environment.iter().chain([&profile.environment]).any(|it| it.contains_key(name)) {
             return Err(format!("it gives {name} another value; remove that, or the line of the .env file"));
         }

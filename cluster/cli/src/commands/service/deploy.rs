@@ -1,6 +1,7 @@
 //! `orama deploy`: finds or writes the profile of an image, and declares or revises its service. `versions` does the rest.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -10,14 +11,14 @@ use orama_container::Image;
 use orama_policy::{Policy, State};
 
 use super::versions::{self, Deployment};
-use super::{Cluster, ProfileFile, Rollout, amend, declare, deployer, invalid};
+use super::{Cluster, ProfileFile, Rollout, amend, credential, declare, deployer, invalid};
 use crate::commands::config::{declarations, homes};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::shared::connection::Connection;
 use crate::shared::consent::Consent;
 use crate::shared::container;
-use crate::shared::credentials::{self, Values};
+use crate::shared::credentials::EnvFile;
 use crate::suggest;
 use crate::text::printable;
 
@@ -60,8 +61,7 @@ fn host_name(text: &str) -> Result<String, &'static str> {
 
 pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
     let DeployArgs { image, name, profile, domain, env_file, mut rollout } = args;
-    let values = env_file.as_deref().map_or(Ok(Values::new()), credentials::read_env_file);
-    let values = values.map_err(|why| Failure::new(Exit::Usage, why))?;
+    let EnvFile { values, lines } = credential::read_env_file(env_file.as_deref())?;
     let (path, name) = (profile.unwrap_or_else(|| format!("{name}.toml").into()), &name);
     // A wrong key is reported before the image is read, and the settings are read after that long wait.
     deployer::state(&connection.with_key()?, name)?;
@@ -75,7 +75,13 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
     let current = cluster.settings(name)?;
     let declared = declarations::of(&current)?.remove(name).map(|it| it.profile);
     let in_use = declared.map(|declared| current.service(&Scope::Cluster, name).profile.unwrap_or(declared));
-    let mut file = profile_file(&path, name, in_use.as_deref(), &image, output)?;
+    let is_first = in_use.is_none();
+    let is_new_file = path.symlink_metadata().is_err();
+    if is_new_file {
+        create_profile(&path, name, in_use.as_deref(), &image, output)?;
+    }
+    let mut file = ProfileFile::read(&path)?;
+    check_variable_names(&lines, &file.text)?;
     let written = file.text.clone();
     let amended = amend::with_names(&written, &domain);
     match amended.and_then(|text| amend::with_variables(&text, cluster.credentials.keys())) {
@@ -84,8 +90,21 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
         Err(_) if domain.is_empty() && cluster.credentials.is_empty() => {}
         Err(why) => return Err(declarations::refused(&format!("cannot add to {}: {why}", path.display()))),
     }
+    // A file that this command writes has its flags from the start, unless the profile is refused with them.
+    let is_saved = is_new_file && file.text != written && cluster.gateway.deployer().is_none();
+    if is_saved {
+        save(&path, &file.text)?;
+    }
+    let without_flags = |failure: Failure| {
+        if is_saved && failure.exit == Exit::Usage {
+            save(&path, &written).err().unwrap_or(failure)
+        } else {
+            failure
+        }
+    };
     let checked = |cluster: &Cluster| {
-        let policy = file.parse(&declarations::release(&cluster.gateway, &cluster.state)?)?;
+        let policy =
+            file.parse(&declarations::release(&cluster.gateway, &cluster.state)?).map_err(without_flags)?;
         check(&policy, name, &path, &image).map(|()| policy)
     };
 
@@ -110,7 +129,8 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
         }
         if in_use != file.portable()? {
             consent = rollout.change.consent;
-            after = cluster.changed(name, &rollout, cluster.revision(&file, None)?, &wallet, output)?;
+            let revision = cluster.revision(&file, None).map_err(without_flags)?;
+            after = cluster.changed(name, &rollout, revision, &wallet, output).map_err(without_flags)?;
         }
         placed_again(after, &policy, &scope, &cluster)?
     } else {
@@ -125,21 +145,17 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
             consent
                 .ask(&format!("{name} is added with this profile, which you approve as a release signer"))?;
         }
-        declare::declared(&cluster, &file, &rollout, &wallet, output)?
+        declare::declared(&cluster, &file, &rollout, &wallet, output).map_err(without_flags)?
     };
     let label = image.hints().name.as_deref().unwrap_or_default();
     let Cluster { gateway, state, .. } = cluster;
     let deployment = Deployment { gateway, state, name, change: &rollout.change, wallet, output };
     let deployed = deployment.roll_out(after, (image.id(), label), Some(image.files()), consent);
-    // A name that was refused, declined or only tried does not stay in the file.
+    // The user's own file gets no name that was refused, declined or only tried. A first profile stays declared even
+    // if its version fails, so the file must match it.
     let is_signed = deployed.as_ref().err().is_none_or(|failure| failure.exit == Exit::Unfinished);
-    if file.text != written && is_signed && !rollout.change.dry_run {
-        orama_files::replace(
-            &path.canonicalize().unwrap_or_else(|_| path.clone()),
-            file.text.as_bytes(),
-            0o644,
-        )
-        .map_err(|error| Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display())))?;
+    if file.text != written && !is_saved && (is_signed || is_first) && !rollout.change.dry_run {
+        save(&path, &file.text)?;
         output.progress(&format!("changed {}; keep it with the application's source", path.display()));
     }
     deployed?;
@@ -152,23 +168,39 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
     Ok(())
 }
 
-/// Writes the file unless it exists. A machine that lacks it gets the profile that the cluster has.
-fn profile_file<'a>(
-    path: &'a Path,
+/// A machine that lacks the file gets the profile that the cluster has.
+fn create_profile(
+    path: &Path,
     name: &str,
     in_use: Option<&str>,
     image: &Image,
     output: &Output,
-) -> Result<ProfileFile<'a>, Failure> {
-    if path.symlink_metadata().is_err() {
-        let text = in_use.map_or_else(|| container::draft(name, image.hints(), output), str::to_owned);
-        orama_files::create(path, text.as_bytes(), 0o666).map_err(|error| {
-            Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
-                .next("name another file with --profile")
-        })?;
-        output.progress(&format!("wrote {}; keep it with the application's source", path.display()));
+) -> Result<(), Failure> {
+    let text = in_use.map_or_else(|| container::draft(name, image.hints(), output), str::to_owned);
+    orama_files::create(path, text.as_bytes(), 0o666).map_err(|error| {
+        Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
+            .next("name another file with --profile")
+    })?;
+    output.progress(&format!("wrote {}; keep it with the application's source", path.display()));
+    Ok(())
+}
+
+fn save(path: &Path, text: &str) -> Result<(), Failure> {
+    let target = path.canonicalize().unwrap_or_else(|_| path.into());
+    orama_files::replace(&target, text.as_bytes(), 0o644)
+        .map_err(|error| Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display())))
+}
+
+/// A credential that the profile uses already needs no variable of its own name.
+fn check_variable_names(lines: &BTreeMap<String, String>, profile: &str) -> Result<(), Failure> {
+    for (name, line) in lines {
+        if !orama_policy::is_variable_name(name) && !amend::uses_credential(profile, name) {
+            let why = "a variable has letters, digits and _, and begins with neither a digit nor LD_";
+            return Err(Failure::new(Exit::Usage, format!("cannot set {name} ({line}): {why}"))
+                .next("rename it or remove that line; nothing was changed"));
+        }
     }
-    ProfileFile::read(path)
+    Ok(())
 }
 
 fn check(policy: &Policy, name: &str, path: &Path, image: &Image) -> Result<(), Failure> {
