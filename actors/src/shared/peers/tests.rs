@@ -46,6 +46,20 @@ async fn a_reply_that_never_ends_times_out() {
     assert!(matches!(reply, Err(PeerError::Unreachable(_))), "{reply:?}");
 }
 
+/// A caller that asks one peer after the other may run out of time after the first.
+#[test]
+fn every_peer_comes_first_whatever_the_batch() {
+    for length in 1..=32 {
+        let peers = Vec::from_iter(0..length);
+        for count in 1..=12 {
+            let mut turns = RoundRobin::new();
+            let mut firsts = Vec::from_iter((0..length).map(|_| turns.next(&peers, count)[0]));
+            firsts.sort_unstable();
+            assert_eq!(firsts, peers, "in batches of {count}");
+        }
+    }
+}
+
 #[test]
 fn every_peer_gets_its_turn() {
     let mut turns = RoundRobin::new();
