@@ -5,6 +5,7 @@
 mod disk;
 mod plan;
 mod requests;
+mod unreachable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,11 +23,12 @@ use self::disk::Disk;
 use self::plan::{Need, Plan};
 pub(crate) use self::requests::routes;
 pub use self::requests::{export, receive};
+use self::unreachable::Unreachable;
 use crate::shared::facts::images::{ImageState, Installed};
 use crate::shared::facts::{
     AlarmBook, Facts, LocalImages, LocalNode, ServicePlacement, ServiceProfiles, ServiceStates,
 };
-use crate::shared::peers::{self, RoundRobin};
+use crate::shared::peers::{self, PeerError, RoundRobin};
 
 crate::shared::facts::claim_publisher!(Images);
 
@@ -47,6 +49,8 @@ struct Transfer {
     cursor: u64,
     /// The peer that has last sent something.
     source: Option<Ipv4Addr>,
+    /// Each image has its own, since two that shared one could each meet the same peers in every round.
+    peers: RoundRobin,
     advanced_at: Instant,
 }
 
@@ -72,7 +76,7 @@ struct Keeper {
     inputs: Inputs,
     disk: Disk,
     transfers: BTreeMap<Key, Transfer>,
-    peers: RoundRobin,
+    unreachable: Unreachable,
     /// The images that were kept, and those that were installed, when the stores were last pruned.
     pruned: Option<(BTreeMap<String, BTreeSet<Hash>>, usize)>,
 }
@@ -84,8 +88,13 @@ pub fn start(facts: &Facts, volume_root: &Path) {
 
 impl Keeper {
     fn new(inputs: &Inputs, volume_root: &Path) -> Self {
-        let (disk, peers) = (Disk::new(&inputs.node, &inputs.images, volume_root), RoundRobin::new());
-        Self { inputs: inputs.clone(), disk, transfers: BTreeMap::new(), peers, pruned: None }
+        Self {
+            inputs: inputs.clone(),
+            disk: Disk::new(&inputs.node, &inputs.images, volume_root),
+            transfers: BTreeMap::new(),
+            unreachable: Unreachable::default(),
+            pruned: None,
+        }
     }
 
     async fn follow(mut self) {
@@ -176,8 +185,8 @@ impl Keeper {
     /// Returns whether a file has arrived or the image is installed.
     async fn fetch(&mut self, key: &Key) -> io::Result<bool> {
         let began = orama_runtime::now();
-        let new = Transfer { cursor: 0, source: None, advanced_at: began };
-        let transfer = self.transfers.entry(key.clone()).or_insert(new);
+        let new = || Transfer { cursor: 0, source: None, peers: RoundRobin::new(), advanced_at: began };
+        let transfer = self.transfers.entry(key.clone()).or_insert_with(new);
         // After an error, the next turn looks at all files again.
         let mut needs =
             self.disk.receive(key, std::mem::take(&mut transfer.cursor), Default::default()).await?;
@@ -190,12 +199,12 @@ impl Keeper {
                 .filter(|it| plan::may_have(&self.inputs.placement, it, &key.0))
                 .map(|it| it.wg_ip),
         );
-        let mut sources = Vec::from_iter(
-            transfer.source.take().into_iter().chain(self.peers.next(&entitled, PEERS_PER_TURN)),
-        );
+        let candidates =
+            transfer.source.take().into_iter().chain(transfer.peers.next(&entitled, PEERS_PER_TURN));
+        let mut sources = self.unreachable.order(candidates, orama_runtime::now());
         let mut has_advanced = false;
         while let Some(&source) = sources.first().filter(|_| !needs.wanted.is_empty()) {
-            match ask(&self.disk, source, key, &needs).await? {
+            match ask(&self.disk, &mut self.unreachable, source, key, &needs).await? {
                 Some(later) => (needs, has_advanced, transfer.source) = (later, true, Some(source)),
                 None => sources.retain(|other| *other != source),
             }
@@ -259,10 +268,21 @@ impl Keeper {
 }
 
 /// Returns what the image needs after one pack from `source`, or `None` if that peer has not helped.
-async fn ask(disk: &Disk, source: Ipv4Addr, key: &Key, needs: &Needs) -> io::Result<Option<Needs>> {
-    let Ok(Some(pack)) = peers::request(source, IMAGE_FILES).of(&key.0).fetch(&needs.wanted).await else {
-        return Ok(None);
-    };
+async fn ask(
+    disk: &Disk,
+    unreachable: &mut Unreachable,
+    source: Ipv4Addr,
+    key: &Key,
+    needs: &Needs,
+) -> io::Result<Option<Needs>> {
+    let asked_at = orama_runtime::now();
+    let reply = peers::request(source, IMAGE_FILES).of(&key.0).fetch(&needs.wanted).await;
+    if matches!(reply, Err(PeerError::Unreachable(_))) {
+        unreachable.failed(source, asked_at, orama_runtime::now());
+    } else {
+        unreachable.answered(source);
+    }
+    let Ok(Some(pack)) = reply else { return Ok(None) };
     match disk.receive(key, needs.cursor, pack).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(service = key.0, "cannot use the files from {source}: {error}");

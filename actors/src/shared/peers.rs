@@ -131,10 +131,13 @@ impl RoundRobin {
         Self(orama_runtime::jitter() as usize)
     }
 
-    /// The next `count` of `peers`, each at most once.
+    /// The next `count` of `peers`, each at most once. Within as many calls as there are peers, each comes first.
     pub fn next<T: Clone>(&mut self, peers: &[T], count: usize) -> Vec<T> {
         let first = self.0.checked_rem(peers.len()).unwrap_or(0);
-        self.0 = first + count;
+        // A step that shares a divisor with the number of peers would never land on some of them.
+        let is_coprime =
+            |step: &usize| !(2..=*step).any(|it| step.is_multiple_of(it) && peers.len().is_multiple_of(it));
+        self.0 = first + (1..=count).rfind(is_coprime).unwrap_or(1);
         peers.iter().cycle().skip(first).take(count.min(peers.len())).cloned().collect()
     }
 }
