@@ -162,3 +162,35 @@ impl Child for Process {
         None
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use orama_actors::service::launch::LaunchThread;
+    use orama_actors::shared::facts::Identity;
+    use orama_actors::shared::{keyring, logs};
+    use orama_config::grant::Credentials;
+    use orama_policy::Sets;
+    use orama_volume::vault::AGENT_DIRECTORY;
+
+    use super::*;
+
+    #[actix_rt::test]
+    async fn a_secret_that_a_service_prints_is_masked_in_its_log() {
+        let folder = tempfile::tempdir().unwrap();
+        let volume = folder.path().to_owned();
+        std::fs::create_dir(volume.join(AGENT_DIRECTORY)).unwrap();
+        keyring::provision(&volume, &Credentials::of_cluster(&"0".repeat(64))).unwrap();
+        let facts = Facts::default();
+        facts.set_identity(Identity { node_id: "node".into(), wg_ip: [10, 0, 0, 1].into(), first: None });
+        let profile = "version = 1\nname = 'app'\nbinary = '/bin/cat'\narguments = ['${data}/url']\nuser.uid = 3001\n\
+                       filesystem.writable = ['/opt/orama/.orama/data/app']\nseccomp.mode = 'audit'\n\
+                       file = [{ path = '${data}/url', text = 'db://app:${secret}@db' }]";
+        let policies = vec![Arc::new(Policy::parse("app.toml", profile, &Sets::default()).unwrap())];
+        let launcher = Unconfined { policies, facts, run: volume.join("run"), cli: PathBuf::new(), volume };
+        let thread = LaunchThread::start(Arc::new(launcher), &folder.path().join("logs")).unwrap();
+        let (_child, output) = thread.spawn("app", None).await.unwrap().unwrap();
+        orama_testing::wait::until("the end of its output", || output.is_closed()).await;
+        let log = logs::tail(&thread.logs().path_of("app"), 9, false).unwrap();
+        assert_eq!(log.trim_end(), "db://app:[masked]@db");
+    }
+}

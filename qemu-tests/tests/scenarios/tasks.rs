@@ -18,9 +18,10 @@ use crate::examples::kit;
 
 const NODES: [&str; 3] = ["node-10.0.0.1", "node-10.0.0.2", "node-10.0.0.3"];
 const MINUTE: Duration = Duration::from_secs(60);
+const TOKEN: &str = "token-7c41e9";
 const SCRIPT: &str = r#"#!/bin/busybox sh
 case $1 in
-migrate) echo "migrating to VERSION"; [ VERSION != bad ] || exit 4; [ ! -d /data ] || echo VERSION >>/data/versions ;;
+migrate) echo "migrating to VERSION"; [ VERSION != bad ] || { echo "refused $TOKEN"; exit 4; }; [ ! -d /data ] || echo VERSION >>/data/versions ;;
 tick) echo "$ORAMA_SCHEDULED_AT" >>/data/ticks ;;
 late) /bin/busybox cat /data/late; : >/data/late ;;
 show) /bin/busybox cat /data/versions /data/ticks 2>/dev/null; true ;;
@@ -51,9 +52,10 @@ fn each_run_happens_once_through_every_operation() {
     assert!(deploy(&owned, "book", "one").unwrap().contains("migrating to one"));
     let failed = deploy(&owned, "book", "bad").unwrap_err();
     assert!(
-        failed.contains("exit code 4, after: migrating to bad") && failed.contains("it is withdrawn"),
+        failed.contains("exit code 4, after: refused [masked]") && failed.contains("it is withdrawn"),
         "{failed}"
     );
+    assert!(!failed.contains(TOKEN), "{failed}");
     let profile = owned.fleet.folder().join("book.toml");
     let with_volume = fs::read_to_string(&profile).or_fail().replace("[\"/data\"]", "[\"/data\", \"/more\"]");
     assert!(with_volume.contains("/more") && fs::write(profile, with_volume).is_ok());
@@ -115,7 +117,9 @@ fn each_run_happens_once_through_every_operation() {
 }
 
 fn runs_on_command(owned: &OwnedCluster) {
-    assert_eq!(run(owned, "fail", 3).1, "out secret\nerr\n");
+    assert_eq!(run(owned, "fail", 3).1, format!("out {TOKEN}\nerr\n"));
+    let log = owned.printed(&["node", "logs", NODES[0], "--service", "book", "--lines", "1000"]);
+    assert!(log.contains("out [masked]") && !log.contains(TOKEN), "{log}");
     assert_eq!(run(owned, "flaky", 0).1, "second attempt\n");
     assert_eq!(run(owned, "slow", 1), ("it was not done within 1 s".into(), "hanging\nstopping\n".into()));
     assert!(run(owned, "missing", 1).0.contains("nothing"));
@@ -172,6 +176,6 @@ fn deploy(owned: &OwnedCluster, name: &str, version: &str) -> Result<String, Str
     owned.with_wallet(&[&command[..], &["--dry-run"]].concat()).or_fail();
     let tasks = if name == "book" { TASKS } else { "" };
     fs::write(&profile, format!("{MIGRATION}{tasks}{}", fs::read_to_string(&profile).or_fail())).or_fail();
-    fs::write(&variables, "TOKEN=secret\n").or_fail();
+    fs::write(&variables, format!("TOKEN={TOKEN}\n")).or_fail();
     Ok(owned.printed_with_wallet(&[&command[..], &["--env-file", &variables]].concat()))
 }
