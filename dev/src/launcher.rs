@@ -11,6 +11,7 @@ use std::sync::{Arc, OnceLock};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use orama_actors::shared::facts::Facts;
+use orama_actors::shared::logs::mask::Mask;
 use orama_actors::shared::ports::{Child, Exit, LaunchFailure, Launcher, Usage};
 use orama_agent::wiring::{RUN, VOLUME_ROOT};
 use orama_policy::Policy;
@@ -62,8 +63,10 @@ impl Unconfined {
         };
         let needs_files =
             step.is_none_or(|step| policy.step_options().get(step).is_some_and(|it| it.with_files));
+        let mut mask = None;
         if needs_files && !policy.files.is_empty() {
             let common = orama_actors::shared::roles::of_service(&self.facts, &self.volume, &policy, vec![])?;
+            mask = Some(Mask::of(&policy, &variables, &common));
             for (path, text) in policy.private_files(&variables, &common) {
                 std::fs::create_dir_all(self.here(path.with_file_name("")))?;
                 let moved = str::from_utf8(&text).map(|text| self.here(text));
@@ -88,7 +91,7 @@ impl Unconfined {
         let mut child =
             command.spawn().map_err(|error| format!("cannot start {}: {error}", program.display()))?;
         let ((ended, runs), exit) = (io::pipe()?, Arc::new(OnceLock::new()));
-        let process = Process { pid: child.id(), ended, exit: Arc::clone(&exit) };
+        let process = Process { pid: child.id(), ended, exit: Arc::clone(&exit), mask };
         std::thread::spawn(move || {
             let status =
                 child.wait().ok().and_then(|it| it.code().map(Exit::Code).or(it.signal().map(Exit::Signal)));
@@ -128,6 +131,7 @@ struct Process {
     /// Readable once there is an `exit`.
     ended: PipeReader,
     exit: Arc<OnceLock<Exit>>,
+    mask: Option<Arc<Mask>>,
 }
 
 impl Child for Process {
@@ -156,6 +160,10 @@ impl Child for Process {
 
     fn usage(&self) -> Usage {
         Usage::default()
+    }
+
+    fn mask(&self) -> Option<Arc<Mask>> {
+        self.mask.clone()
     }
 
     fn notify_socket(&self) -> Option<BorrowedFd<'_>> {

@@ -137,6 +137,9 @@ impl LaunchThread {
         self.orders.try_send(order).map_err(|_| "the launch thread is not accepting requests".to_owned())?;
         let child = answered.await.map_err(|_| "the launch thread has exited".to_owned())?;
         let Some(child) = child.map_err(|failure| failure.to_string())? else { return Ok(None) };
+        if let Some(mask) = child.mask() {
+            output.mask(&self.logs, service, mask);
+        }
         orama_runtime::spawn("service-output", pump(reader, self.logs.clone(), service.to_owned(), output));
         Ok(Some(child))
     }

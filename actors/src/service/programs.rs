@@ -33,6 +33,7 @@ pub struct Programs(Option<(Arc<dyn Launcher>, Logs)>);
 pub struct ProgramRun {
     launcher: Arc<dyn Launcher>,
     service: String,
+    logs: Logs,
     log: OwnedFd,
     output: Arc<Output>,
 }
@@ -50,8 +51,11 @@ impl Programs {
     pub fn begin(&self, service: &str) -> Result<ProgramRun> {
         let (launcher, logs) = self.0.clone().ok_or_else(unavailable)?;
         let ((reader, log), output) = (pipe_pair()?, Arc::<Output>::default());
-        orama_runtime::spawn("program-output", pump(reader, logs, service.into(), Arc::clone(&output)));
-        Ok(ProgramRun { launcher, service: service.into(), log, output })
+        orama_runtime::spawn(
+            "program-output",
+            pump(reader, logs.clone(), service.into(), Arc::clone(&output)),
+        );
+        Ok(ProgramRun { launcher, service: service.into(), logs, log, output })
     }
 }
 
@@ -69,8 +73,12 @@ impl ProgramRun {
     }
 
     fn run(self, work: impl FnOnce(&dyn BackupRunner, &str, OwnedFd) -> Result<()>) -> Result<()> {
-        let Self { launcher, service, log, output } = self;
-        work(launcher.backup_runner().ok_or_else(unavailable)?, &service, log).map_err(|error| {
+        let Self { launcher, service, logs, log, output } = self;
+        let runner = launcher.backup_runner().ok_or_else(unavailable)?;
+        if let Some(mask) = runner.mask(&service) {
+            output.mask(&logs, &service, mask);
+        }
+        work(runner, &service, log).map_err(|error| {
             let failed = orama_runtime::now();
             while !output.is_closed() && orama_runtime::elapsed(failed) < LAST_LINE_WAIT {
                 std::thread::sleep(POLL_EVERY);

@@ -32,6 +32,7 @@ use crate::shared::facts::{
     AlarmBook, Facts, LocalImages, LocalNode, NodeIntentions, OwnerDecisions, ServicePlacement,
     ServiceProfiles, ServiceStates,
 };
+use crate::shared::logs::mask::Mask;
 use crate::shared::ports::{BackupRunner, Child, Exit, LaunchFailure, Launcher, TaskLaunch, Usage};
 use crate::shared::refusals::RefusalBook;
 use crate::shared::roles::NodeRoles;
@@ -174,7 +175,8 @@ impl SandboxLauncher {
         let prepared = preparation.prepare().map_err(|error| chain(&error))?;
         replica.hand_over(policy, &variables.node_id).map_err(|error| chain(&error))?;
         lock(&self.limits).limit_disk(policy).map_err(|error| chain(&error))?;
-        Ok((Arc::clone(policy), Ready { prepared, joins, network }))
+        let mask = common.as_ref().map(|common| Mask::of(policy, &variables, common));
+        Ok((Arc::clone(policy), Ready { prepared, joins, network, mask }))
     }
 
     fn finish_step(&self, service: &str) -> Result<(), LaunchFailure> {
@@ -212,6 +214,7 @@ impl SandboxLauncher {
         Box::new(Confined {
             running,
             _network: ready.network,
+            mask: ready.mask,
             notify,
             account,
             kernel_lacks,
@@ -240,6 +243,7 @@ fn watch(task: Task, refusals: &RefusalBook) -> std::io::Result<Watcher> {
 struct Ready {
     prepared: Prepared,
     network: Option<Arc<OwnedFd>>,
+    mask: Option<Arc<Mask>>,
     /// The marker to set once the service is ready, if it has not joined its group yet.
     joins: Option<Seat>,
 }
@@ -326,6 +330,7 @@ fn chain(error: &dyn Error) -> LaunchFailure {
 struct Confined {
     running: Running,
     _network: Option<Arc<OwnedFd>>,
+    mask: Option<Arc<Mask>>,
     notify: Option<OwnedFd>,
     account: Option<Account>,
     kernel_lacks: Option<String>,
@@ -383,6 +388,10 @@ impl Child for Confined {
 
     fn was_killed_for_the_node(&self) -> bool {
         read(self.running.cgroup().path(), "memory.events").is_some_and(|text| was_killed_below_limit(&text))
+    }
+
+    fn mask(&self) -> Option<Arc<Mask>> {
+        self.mask.clone()
     }
 
     fn broken_promise(&self) -> Option<&str> {

@@ -80,8 +80,13 @@ impl Handler<OrderTask> for ServiceActor {
                 due_at: order.due_at.and_then(|it| jiff::Timestamp::from_second(it).ok()),
                 ..launch
             };
-            let run =
-                TaskRun { states: inputs.states.clone(), thread: self.launch.clone(), launch, id: order.id };
+            let run = TaskRun {
+                states: inputs.states.clone(),
+                thread: self.launch.clone(),
+                launch,
+                is_before_version: order.image.is_some(),
+                id: order.id,
+            };
             orama_runtime::spawn("task", run.run());
         }
     }
@@ -167,6 +172,8 @@ struct TaskRun {
     states: ServiceStates,
     thread: LaunchThread,
     launch: TaskLaunch,
+    /// Whether a deployment has started it. Its output is then part of that one's messages, and no caller's data.
+    is_before_version: bool,
     id: String,
 }
 
@@ -218,7 +225,9 @@ impl TaskRun {
     }
 
     async fn attempt(&self, tail: &Arc<Mutex<Tail>>) -> Ending {
-        let output = Arc::new(Output::copied_to(Arc::clone(tail)));
+        let tail = Arc::clone(tail);
+        let output =
+            Arc::new(if self.is_before_version { Output::masked_to(tail) } else { Output::copied_to(tail) });
         let run = match self.thread.spawn_task(&self.launch, Arc::clone(&output)).await {
             Ok(child) => Run::new(child, None, Arc::clone(&output)),
             Err(why) => {

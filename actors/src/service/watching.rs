@@ -25,6 +25,11 @@ fn pause_after(probe: Duration) -> Duration {
 }
 
 impl ServiceActor {
+    /// Masks the service's secrets in its status text, or in a probe's error, which may quote its response.
+    fn masked(&self, text: &str) -> String {
+        self.launch.logs().masked(&self.plan.name, text)
+    }
+
     fn readiness_target(&self) -> Option<Target> {
         self.readiness_target_of(&self.plan)
     }
@@ -54,16 +59,18 @@ impl ServiceActor {
             loop {
                 let asked = orama_runtime::now();
                 match probe::check(&target, READY_TIMEOUT).await {
-                    Ok(()) => return Event::Ready,
-                    Err(error) if orama_runtime::elapsed(began) >= overdue => {
-                        return Event::Overdue(error.to_string());
-                    }
+                    Ok(()) => return Ok(()),
+                    Err(error) if orama_runtime::elapsed(began) >= overdue => return Err(error),
                     Err(_) => tokio::time::sleep(pause_after(orama_runtime::elapsed(asked))).await,
                 }
             }
         };
-        let applied = waiting.into_actor(self).map(|event, actor, context| {
+        let applied = waiting.into_actor(self).map(|result: Result<(), ProbeError>, actor, context| {
             actor.readiness_probe = None;
+            let event = match result {
+                Ok(()) => Event::Ready,
+                Err(error) => Event::Overdue(actor.masked(&error.to_string())),
+            };
             actor.apply(event, context);
         });
         self.readiness_probe = Some(context.spawn(applied));
@@ -81,7 +88,9 @@ impl ServiceActor {
             let is_lost = readiness.is_lost(result.is_ok(), orama_runtime::elapsed(actor.started));
             match result {
                 Ok(()) if actor.state.unready.is_some() => actor.apply(Event::Ready, context),
-                Err(error) if is_lost => actor.apply(Event::Unready(error.to_string()), context),
+                Err(error) if is_lost => {
+                    actor.apply(Event::Unready(actor.masked(&error.to_string())), context)
+                }
                 Ok(()) | Err(_) => {}
             }
             actor.watch_readiness(readiness, context);
@@ -112,7 +121,7 @@ impl ServiceActor {
                     }
                 };
                 if let Some(text) = status {
-                    actor.message = text;
+                    actor.message = actor.masked(&text);
                     actor.publish();
                 }
                 if ready {
@@ -154,7 +163,7 @@ impl ServiceActor {
         };
         let applied = watching.into_actor(self).map(|why, actor, context| {
             actor.liveness_probe = None;
-            actor.apply(Event::Unresponsive(why), context);
+            actor.apply(Event::Unresponsive(actor.masked(&why)), context);
         });
         self.liveness_probe = Some(context.spawn(applied));
     }

@@ -3,6 +3,7 @@
 //! a request.
 
 pub mod durable;
+pub mod mask;
 pub(crate) mod output;
 pub mod search;
 
@@ -16,6 +17,7 @@ use std::sync::{Arc, Mutex, OnceLock, Weak};
 use jiff::{SignedDuration, Timestamp};
 
 use self::durable::{GAP, Marker};
+use self::mask::{Mask, Masker};
 use self::search::{Filter, Opened, Retained};
 use crate::shared::supervise::lock;
 
@@ -62,6 +64,8 @@ struct Folder {
     early: Option<(PathBuf, Ready)>,
     open: Mutex<BTreeMap<String, Weak<Mutex<LogFile>>>>,
     tap: OnceLock<Tap>,
+    /// The masks of each service's processes. One lasts as long as its process or that one's output.
+    masks: Mutex<BTreeMap<String, Vec<Weak<Mask>>>>,
     /// The logs that were written since the last sync.
     unsynced: Mutex<BTreeSet<PathBuf>>,
     has_marked_gaps: OnceLock<()>,
@@ -84,6 +88,26 @@ impl Logs {
     /// Installs the tap. Calls after the first have no effect.
     pub fn tap(&self, tap: Tap) {
         self.0.tap.get_or_init(|| tap);
+    }
+
+    fn add_mask(&self, service: &str, mask: &Arc<Mask>) {
+        let mut services = lock(&self.0.masks);
+        let masks = services.entry(service.to_owned()).or_default();
+        masks.retain(|mask| mask.strong_count() > 0);
+        masks.push(Arc::downgrade(mask));
+    }
+
+    /// All of these apply to each process of the service: two versions that run at once can read each other's files.
+    fn masks(&self, service: &str) -> Vec<Arc<Mask>> {
+        lock(&self.0.masks).get(service).into_iter().flatten().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Masks a text that a running service has sent by another way than its output. Its end may be cut off.
+    pub(crate) fn masked(&self, service: &str, text: &str) -> String {
+        let mut masker = Masker::default();
+        let mut bytes = masker.push(&self.masks(service), text.as_bytes());
+        bytes.extend(masker.flush());
+        String::from_utf8_lossy(&bytes).into_owned()
     }
 
     /// Appends a service's output to its log, stamped with the current time. This function blocks.

@@ -7,6 +7,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
+use std::sync::Arc;
 
 use futures_util::future::LocalBoxFuture;
 use orama_config::network::UplinkConfig;
@@ -15,6 +16,8 @@ use orama_protocol::peers::Reach;
 use orama_protocol::update::FailedBoot;
 use orama_release::{Manifest, ReadAt};
 use orama_sandbox::GoOn;
+
+use crate::shared::logs::mask::Mask;
 
 /// The console on which the operator follows the node. Only `secret_line` may be given a secret.
 pub trait Console: Send + Sync {
@@ -112,7 +115,7 @@ pub trait Launcher: Send + Sync {
 /// A task, with the profile and the version that it runs in. Those may be newer than the service's.
 #[derive(Clone)]
 pub struct TaskLaunch {
-    pub policy: std::sync::Arc<orama_policy::Policy>,
+    pub policy: Arc<orama_policy::Policy>,
     pub task: orama_policy::Task,
     pub image: Option<orama_release::Hash>,
     /// Its time in the schedule.
@@ -125,6 +128,9 @@ pub struct TaskLaunch {
 /// Runs the programs of a profile's `[backup]` table, with their messages going to `log`. Any thread may call it.
 /// A call blocks until the program has ended, and kills it once `go_on` fails.
 pub trait BackupRunner {
+    /// Returns the secrets that the programs are given, or can read in the service's files.
+    fn mask(&self, service: &str) -> Option<Arc<Mask>>;
+
     /// What this has written to `output` is complete only if it succeeds.
     fn export(
         &self,
@@ -163,6 +169,10 @@ pub trait Child: Send + Sync {
     fn try_reap(&self) -> std::io::Result<Option<Exit>>;
     /// Returns the service's current resource usage.
     fn usage(&self) -> Usage;
+    /// Returns the secrets that it was started with, which its output must not show.
+    fn mask(&self) -> Option<Arc<Mask>> {
+        None
+    }
     /// Describes any restriction that the service's profile requires and this kernel cannot enforce.
     fn broken_promise(&self) -> Option<&str> {
         None

@@ -23,6 +23,9 @@ const SECRET_LABEL: &[u8] = b"orama service secret v1 ";
 const KEY_LABEL: &[u8] = b"orama libp2p key v1 ";
 const TLS_LABEL: &[u8] = b"orama tls key v1";
 const EPOCH_LABEL: &[u8] = b"orama tls epoch v1 ";
+/// The private variables, without the public halves of the keys.
+const SECRET_VARIABLES: [Variable; 4] =
+    [Variable::Secret, Variable::StableSecret, Variable::Libp2pKey, Variable::TlsKey];
 /// How PKCS #8 wraps an Ed25519 key.
 const ED25519_HEAD: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
@@ -340,6 +343,22 @@ impl Spec {
             text
         };
         self.env.iter().filter(|(_, template)| template.is_secret()).map(expand).collect()
+    }
+
+    /// Returns each credential, password and private key that its files and variables hold, some of them repeatedly.
+    pub fn secret_values(&self, variables: &Variables, common: &Common) -> Vec<Zeroizing<Vec<u8>>> {
+        let in_files = self.files.iter().flat_map(|file| {
+            let service = file.secret_of.as_ref().unwrap_or(&self.name);
+            [&file.text, &file.end].into_iter().chain(&file.each).map(move |template| (service, template))
+        });
+        let mut values = Vec::from_iter(common.credentials.values().cloned());
+        for (service, template) in in_files.chain(self.env.values().map(|template| (&self.name, template))) {
+            for variable in template.variables().filter(|variable| SECRET_VARIABLES.contains(variable)) {
+                let value = self.private_value(variable, service, variables, common);
+                values.push(Zeroizing::new(value.into_owned().into_bytes()));
+            }
+        }
+        values
     }
 
     /// `service` is the one whose secrets are meant.

@@ -114,6 +114,23 @@ fn the_history_has_no_gap_after_a_missed_rotation_and_is_bounded() {
 }
 
 #[test]
+fn the_secret_values_are_those_that_a_service_is_given() {
+    let text = "version = 1\nname = 'app'\nbinary = '/opt/app'\n[user]\nuid = 2000\n\
+                [filesystem]\nwritable = ['/data/app']\n[seccomp]\nmode = 'enforce'\nsets = []\n\
+                [secret_environment]\nKEY = '${stable_secret}'\nURL = 'db://app:${credential.password:url}@db'\n\
+                [[file]]\npath = '${data}/a'\nsecret_of = 'db'\ntext = '${node_id} ${secret}'\n\
+                [[file]]\npath = '${data}/b'\ntext = '${tls_certificate}${tls_key}${libp2p_id}'\n";
+    let policy = Policy::parse("app.toml", text, &Sets::default()).unwrap();
+    let variables = Variables { node_id: "n".into(), wg_ip: [10, 0, 0, 1].into(), joins: None };
+    let common = Common::new("first", vec![]).inheriting("app", "inherited");
+    let common = common.with_credentials(&policy, |_| Some("p@ss/word")).unwrap();
+    let values = policy.secret_values(&variables, &common);
+    let values = Vec::from_iter(values.iter().map(|value| str::from_utf8(value).unwrap()));
+    let (password, key) = (common.secret_of("db"), common.tls_key("app"));
+    assert_eq!(values, ["p@ss/word", password.as_str(), key.as_str(), "inherited"]);
+}
+
+#[test]
 fn a_rotation_changes_every_credential_and_no_identity() {
     let text = "version = 1\nname = 'pins'\nbinary = '/opt/pins'\n[user]\nuid = 2000\n\
                 [filesystem]\nwritable = ['/data/pins']\n[seccomp]\nmode = 'enforce'\nsets = []\n\

@@ -10,6 +10,7 @@ use orama_sandbox::{GoOn, Oversight, Preparation};
 
 use super::{SandboxLauncher, hand_over_pipes};
 use crate::service::programs::check_quota;
+use crate::shared::logs::mask::Mask;
 use crate::shared::ports::BackupRunner;
 use crate::shared::supervise::lock;
 
@@ -42,6 +43,11 @@ impl SandboxLauncher {
 }
 
 impl BackupRunner for SandboxLauncher {
+    fn mask(&self, service: &str) -> Option<Arc<Mask>> {
+        let policy = self.written(service).ok().filter(|policy| policy.needs_secrets())?;
+        Some(Mask::of(&policy, &self.inputs.node.variables()?, &self.common(&policy).ok()?))
+    }
+
     fn export(&self, service: &str, log: OwnedFd, output: &mut dyn Write, go_on: GoOn<'_>) -> Result<()> {
         self.with_preparation(service, &log, |preparation, _| {
             preparation.export(Oversight::new(&self.watcher, log.as_fd(), go_on), output)

@@ -8,6 +8,7 @@ use orama_sandbox::{Cgroup, Preparation};
 
 use super::{Confined, Ready, SandboxLauncher, chain, hand_over_pipes};
 use crate::shared::facts::images::ImageState;
+use crate::shared::logs::mask::Mask;
 use crate::shared::ports::{LaunchFailure, TaskLaunch};
 use crate::shared::supervise::lock;
 
@@ -67,7 +68,8 @@ impl SandboxLauncher {
         }
         hand_over_pipes([&stdout, &stderr], policy)?;
         let running = prepared.spawn_task(stdout, stderr).map_err(|error| chain(&error))?;
-        let mut child = self.watched(policy, Ready { prepared, network, joins: None }, running);
+        let mask = common.as_ref().map(|common| Mask::of(policy, &variables, common));
+        let mut child = self.watched(policy, Ready { prepared, network, mask, joins: None }, running);
         child._task = Some(cgroup);
         Ok(child)
     }

@@ -1,16 +1,18 @@
-//! Copies a child's output from its pipe into its log. This runs as a separate task, so that logging
-//! continues when the service's actor is restarted. The last line is remembered, to be shown beside the exit
-//! code.
+//! Copies a child's output from its pipe into its log, with its secrets masked. This runs as a separate task, so
+//! that logging continues when the service's actor is restarted. The last line is remembered, to be shown beside
+//! the exit code.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use orama_protocol::logs::plain;
 use tokio::net::unix::pipe;
 use tokio::sync::Notify;
+use zeroize::Zeroize;
 
+use super::mask::{Mask, Masker};
 use super::{LogFile, Logs, READ_BYTES};
 use crate::shared::supervise::lock;
 
@@ -19,6 +21,10 @@ const LAST_LINE_CHARS: usize = 200;
 /// How long to wait for the pipe to drain after a child has exited. Draining takes longer only if a leftover
 /// process holds the pipe open.
 const LAST_WORDS_WAIT: Duration = Duration::from_millis(200);
+/// How long the end of an unfinished line is held back if a secret may start with it. It is below the wait above.
+const HOLD_BACK: Duration = Duration::from_millis(100);
+/// The most bytes kept of an unfinished line. They leave room for escape sequences among [`LAST_LINE_CHARS`].
+const UNFINISHED_LINE_BYTES: usize = 2048;
 
 /// The state of one child's output pipe: whether it is closed, and its last line.
 #[derive(Default)]
@@ -26,7 +32,12 @@ pub struct Output {
     closed: AtomicBool,
     ended: Notify,
     last_line: Mutex<String>,
-    copy: Option<Arc<Mutex<Tail>>>,
+    /// The start of a line that has not ended yet.
+    unfinished: Mutex<Vec<u8>>,
+    exact_copy: Option<Arc<Mutex<Tail>>>,
+    masked_copy: Option<Arc<Mutex<Tail>>>,
+    /// Keeps the child's mask in force until its last output has been read.
+    mask: OnceLock<Arc<Mask>>,
 }
 
 /// The end of what has been written.
@@ -66,7 +77,16 @@ impl Tail {
 
 impl Output {
     pub(crate) fn copied_to(tail: Arc<Mutex<Tail>>) -> Self {
-        Self { copy: Some(tail), ..Self::default() }
+        Self { exact_copy: Some(tail), ..Self::default() }
+    }
+
+    pub(crate) fn masked_to(tail: Arc<Mutex<Tail>>) -> Self {
+        Self { masked_copy: Some(tail), ..Self::default() }
+    }
+
+    /// Masks the child's secrets from now on, in this and all other output of its service.
+    pub(crate) fn mask(&self, logs: &Logs, service: &str, mask: Arc<Mask>) {
+        logs.add_mask(service, self.mask.get_or_init(|| mask));
     }
 
     /// Waits until every writer has closed the pipe, and all output has been copied.
@@ -92,12 +112,18 @@ impl Output {
         lock(&self.last_line).clone()
     }
 
-    fn saw(&self, bytes: &[u8]) {
-        self.copy.iter().for_each(|tail| lock(tail).push(bytes));
-        let line = last_line(bytes);
+    fn saw(&self, masked: &[u8]) {
+        if let Some(tail) = &self.masked_copy {
+            lock(tail).push(masked);
+        }
+        let mut unfinished = lock(&self.unfinished);
+        let text = [unfinished.as_slice(), masked].concat();
+        let line = last_line(&text);
         if !line.is_empty() {
             *lock(&self.last_line) = line;
         }
+        let rest = text.rsplit(|byte| *byte == b'\n').next().unwrap_or_default();
+        *unfinished = rest[..rest.len().min(UNFINISHED_LINE_BYTES)].to_vec();
     }
 
     fn end(&self) {
@@ -113,23 +139,60 @@ fn last_line(bytes: &[u8]) -> String {
     line.trim().replace('\t', " ").chars().take(LAST_LINE_CHARS).collect()
 }
 
+enum Read {
+    Bytes(Vec<u8>),
+    /// Nothing has arrived for [`HOLD_BACK`].
+    Paused,
+    Closed,
+}
+
+async fn read(reader: &pipe::Receiver, is_holding_back: bool) -> Read {
+    loop {
+        let readable = if is_holding_back {
+            tokio::time::timeout(HOLD_BACK, reader.readable()).await
+        } else {
+            Ok(reader.readable().await)
+        };
+        match readable {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) => return Read::Closed,
+            Err(_) => return Read::Paused,
+        }
+        // The buffer is allocated only once there is data, so that a quiet service costs no memory.
+        let mut buffer = Vec::with_capacity(READ_BYTES);
+        match reader.try_read_buf(&mut buffer) {
+            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {}
+            Ok(0) | Err(_) => return Read::Closed,
+            Ok(_) => return Read::Bytes(buffer),
+        }
+    }
+}
+
 /// Copies output into the log until every writer has closed the pipe. When the log cannot be written, output
 /// is dropped, because a service must not hang on a full disk. Once the log is writable again, a line in it
 /// says how much is missing.
 pub(crate) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, output: Arc<Output>) {
     let mut log: Option<Arc<Mutex<LogFile>>> = None;
     let (mut told, mut lost_bytes) = (false, 0);
-    loop {
-        if reader.readable().await.is_err() {
-            break;
-        }
-        // The buffer is allocated only once there is data, so that a quiet service costs no memory.
-        let mut buffer = Vec::with_capacity(READ_BYTES);
-        match reader.try_read_buf(&mut buffer) {
-            Ok(0) => break,
-            Ok(_) => {}
-            Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => continue,
-            Err(_) => break,
+    let (mut masker, mut is_open) = (Masker::default(), true);
+    while is_open {
+        let buffer = match read(&reader, masker.is_holding_back()).await {
+            Read::Bytes(mut bytes) => {
+                if let Some(tail) = &output.exact_copy {
+                    lock(tail).push(&bytes);
+                }
+                let masked = masker.push(&logs.masks(&service), &bytes);
+                bytes.as_mut_slice().zeroize();
+                masked
+            }
+            Read::Paused => masker.flush(),
+            Read::Closed => {
+                is_open = false;
+                masker.flush()
+            }
+        };
+        if buffer.is_empty() {
+            continue;
         }
         output.saw(&buffer);
         let (logs, service, taken) = (logs.clone(), service.clone(), log.take());
@@ -183,6 +246,67 @@ mod tests {
         pumping.await.unwrap();
         let text = crate::shared::logs::tail(&working.join("a.log"), 9, false).unwrap();
         assert_eq!(text, "[agent] 5 bytes of output were lost: cannot write the log\nkept\n");
+    }
+
+    fn tail() -> Arc<Mutex<Tail>> {
+        Arc::new(Mutex::new(Tail::new(4096)))
+    }
+
+    /// Pumps `text` as the output of a process of the service `a`, which was given `secret`.
+    async fn print(logs: &Logs, output: Output, secret: &str, text: &str) -> Arc<Output> {
+        let (output, (mut writer, reader)) = (Arc::new(output), pipe::pipe().unwrap());
+        output.mask(logs, "a", Mask::new([secret.as_bytes()]));
+        writer.write_all(text.as_bytes()).await.unwrap();
+        drop(writer);
+        pump(reader, logs.clone(), "a".into(), Arc::clone(&output)).await;
+        output
+    }
+
+    #[tokio::test]
+    async fn a_secret_is_masked_everywhere_but_in_an_exact_copy() {
+        let folder = tempfile::tempdir().unwrap();
+        let (logs, shipped, exact, masked) = (Logs::at(folder.path()), tail(), tail(), tail());
+        let tapped = Arc::clone(&shipped);
+        logs.tap(Box::new(move |_, bytes| lock(&tapped).push(bytes)));
+        // The limit of the last line falls within the secret.
+        let start = ".".repeat(LAST_LINE_CHARS - 8);
+        let (text, expect) = (format!("{start}hunter-22\n"), format!("{start}[masked]\n"));
+        let kept = |tail: &Mutex<Tail>| String::from_utf8(lock(tail).read(0, 4096).0).unwrap();
+
+        let output = print(&logs, Output::copied_to(Arc::clone(&exact)), "hunter-22", &text).await;
+        assert_eq!(output.last_line(), expect.trim_end());
+        assert_eq!(crate::shared::logs::tail(&logs.path_of("a"), 9, false).unwrap(), expect);
+        assert_eq!(kept(&shipped), expect);
+        assert_eq!(kept(&exact), text);
+        print(&logs, Output::masked_to(Arc::clone(&masked)), "hunter-22", &text).await;
+        assert_eq!(kept(&masked), expect);
+    }
+
+    #[tokio::test]
+    async fn a_secret_is_masked_in_its_service_for_as_long_as_its_process_lasts() {
+        let folder = tempfile::tempdir().unwrap();
+        let logs = Logs::at(folder.path());
+        let old = print(&logs, Output::default(), "old-value", "").await;
+        let new = print(&logs, Output::default(), "new-value", "old-value new-value\n").await;
+        assert_eq!(new.last_line(), "[masked] [masked]");
+        drop(old);
+        assert_eq!(logs.masked("a", "old-value new-value new-val"), "old-value [masked] [masked]");
+        assert_eq!(logs.masked("b", "new-value"), "new-value");
+    }
+
+    #[tokio::test]
+    async fn an_unfinished_line_is_not_held_back() {
+        let folder = tempfile::tempdir().unwrap();
+        let (logs, output) = (Logs::at(folder.path()), Arc::<Output>::default());
+        output.mask(&logs, "a", Mask::new([b"ghp_12345678".as_slice()]));
+        let (mut writer, reader) = pipe::pipe().unwrap();
+        let pumping = tokio::spawn(pump(reader, logs, "a".into(), Arc::clone(&output)));
+        writer.write_all(b"listening").await.unwrap();
+        orama_testing::wait::until("the whole line", || output.last_line() == "listening").await;
+        writer.write_all(b" and ending").await.unwrap();
+        drop(writer);
+        pumping.await.unwrap();
+        assert_eq!(output.last_line(), "listening and ending");
     }
 
     #[test]
