@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unreachable_peer_is_left_out_and_then_comes_last_until_it_answers() {
+    fn an_unreachable_peer_is_left_out_and_then_comes_last_for_a_while() {
         let [off, hung, healthy] = [1, 2, 3].map(|host| Ipv4Addr::new(10, 0, 0, host));
         let start = orama_runtime::now();
         let at = |seconds| start + Duration::from_secs(seconds);
@@ -47,7 +47,8 @@ mod tests {
         assert_eq!(order(&known, 44), [healthy]);
         assert_eq!(order(&known, 45), [healthy, off]);
         assert_eq!(order(&known, 60), [healthy, off, hung]);
-        assert_eq!(order(&known, 86_400), [healthy, off, hung]);
+        assert_eq!(order(&known, 105), [off, healthy, hung]);
+        assert_eq!(order(&known, 120), [hung, off, healthy]);
         known.answered(hung);
         assert_eq!(order(&known, 44), [hung, healthy]);
     }

@@ -225,6 +225,7 @@ pub(crate) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, ou
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use tokio::io::AsyncWriteExt;
 
     use super::*;
@@ -307,6 +308,32 @@ mod tests {
         drop(writer);
         pumping.await.unwrap();
         assert_eq!(output.last_line(), "listening and ending");
+    }
+
+    #[test]
+    fn secrets_are_not_searched_for_on_the_event_loop() {
+        let folder = tempfile::tempdir().unwrap();
+        let (logs, output) = (Logs::at(folder.path()), Arc::<Output>::default());
+        output.mask(&logs, "a", Mask::new([b"hunter-22".as_slice()]));
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(1)
+            .build()
+            .unwrap();
+        runtime.block_on(async {
+            let (release, released) = std::sync::mpsc::channel::<()>();
+            let _only_thread = orama_runtime::blocking(move || released.recv());
+            let (mut writer, reader) = pipe::pipe().unwrap();
+            writer.write_all(b"hunter-22\n").await.unwrap();
+            drop(writer);
+            reader.readable().await.unwrap();
+            let mut pumping = std::pin::pin!(pump(reader, logs, "a".into(), Arc::clone(&output)));
+            assert_eq!(pumping.as_mut().now_or_never(), None);
+            assert_eq!(output.last_line(), "");
+            drop(release);
+            pumping.await;
+        });
+        assert_eq!(output.last_line(), "[masked]");
     }
 
     #[test]
