@@ -145,7 +145,9 @@ impl Masker {
             for mask in masks {
                 if mask.may_start(text) {
                     mask.walk(text, literal, &mut found);
-                    mask.walk(text, url_decoded, &mut found);
+                    if text[..text.len().min(PIECE_BYTES)].contains(&b'%') {
+                        mask.walk(text, url_decoded, &mut found);
+                    }
                 }
             }
             if found.bytes > 0 {

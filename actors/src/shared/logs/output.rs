@@ -168,6 +168,23 @@ async fn read(reader: &pipe::Receiver, is_holding_back: bool) -> Read {
     }
 }
 
+/// Returns what can be shown after `bytes`. The search runs on the pool, since it is slow for output that resembles a
+/// secret, and since a flood that is masked entirely has no write to wait for, so that [`pump`] would never yield.
+async fn mask_bytes(masker: &mut Masker, masks: Vec<Arc<Mask>>, mut bytes: Vec<u8>) -> Vec<u8> {
+    if masks.is_empty() {
+        return masker.push(&masks, &bytes);
+    }
+    let mut taken = std::mem::take(masker);
+    let search = orama_runtime::blocking(move || {
+        let masked = taken.push(&masks, &bytes);
+        bytes.as_mut_slice().zeroize();
+        (taken, masked)
+    });
+    let (returned, masked) = search.await.unwrap_or_default();
+    *masker = returned;
+    masked
+}
+
 /// Copies output into the log until every writer has closed the pipe. When the log cannot be written, output
 /// is dropped, because a service must not hang on a full disk. Once the log is writable again, a line in it
 /// says how much is missing.
@@ -177,13 +194,11 @@ pub(crate) async fn pump(reader: pipe::Receiver, logs: Logs, service: String, ou
     let (mut masker, mut is_open) = (Masker::default(), true);
     while is_open {
         let buffer = match read(&reader, masker.is_holding_back()).await {
-            Read::Bytes(mut bytes) => {
+            Read::Bytes(bytes) => {
                 if let Some(tail) = &output.exact_copy {
                     lock(tail).push(&bytes);
                 }
-                let masked = masker.push(&logs.masks(&service), &bytes);
-                bytes.as_mut_slice().zeroize();
-                masked
+                mask_bytes(&mut masker, logs.masks(&service), bytes).await
             }
             Read::Paused => masker.flush(),
             Read::Closed => {
