@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 /// if it refuses the connection.
 const PAUSE_FACTOR: u32 = 4;
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// After its pause a peer comes last for this long. Without an end, slow peers could use up every turn before it.
+const LAST_FOR: Duration = Duration::from_secs(60);
 
 /// When each such peer may be asked again. The addresses of the mesh bound its size.
 #[derive(Default)]
@@ -23,10 +25,10 @@ impl Unreachable {
         self.0.remove(&peer);
     }
 
-    /// Returns the peers to ask. An unreachable one is left out during its pause, and then comes last until it answers.
+    /// Returns the peers to ask. An unreachable one is left out during its pause, and then comes last for a while.
     pub fn order(&self, peers: impl Iterator<Item = Ipv4Addr>, now: Instant) -> Vec<Ipv4Addr> {
         let mut peers = Vec::from_iter(peers.filter(|peer| self.0.get(peer).is_none_or(|due| *due <= now)));
-        peers.sort_by_key(|peer| self.0.get(peer).copied());
+        peers.sort_by_key(|peer| self.0.get(peer).copied().filter(|due| now < *due + LAST_FOR));
         peers
     }
 }
