@@ -55,7 +55,10 @@ impl Schedule {
             Self { cron, zone, expression: expression.into(), is_time_of_day: false, is_empty: false };
         previous.next_after(ANY_TIME).ok_or_else(|| wrong("that day never comes".into()))?;
         let fields = Vec::from_iter(expression.split_whitespace());
-        let [minute, hour, day, month, weekday] = fields[..] else { return Ok(previous) };
+        let [minute, hour, day, month, weekday] = fields[..] else {
+            let is_time_of_day = !expression.trim().eq_ignore_ascii_case("@hourly");
+            return Ok(Self { is_time_of_day, ..previous });
+        };
         // Both of cron's rules look only at a field's first character, so `*/2` and `1-31/2` differ.
         let needs_both_days = day.starts_with('*') || weekday.starts_with('*');
         let is_time_of_day = !minute.starts_with('*') && !hour.starts_with('*');
