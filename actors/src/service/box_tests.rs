@@ -119,9 +119,17 @@ async fn reload_is_a_signal_for_what_runs_and_has_one() {
     assert!(late.to_string().contains("it is stopped, and only a running service"), "{late}");
 }
 
+/// The usual back-off of 20 ms can pass between two looks at the status.
+fn staying_in_backoff(name: &str) -> ServicePlan {
+    let mut plan = plan(name, &[]);
+    plan.rules.backoff_initial = Duration::from_secs(3600);
+    plan.rules.backoff_maximum = plan.rules.backoff_initial;
+    plan
+}
+
 #[actix::test]
 async fn walls_are_told_while_a_service_runs_and_in_its_end() {
-    let house = house(vec![plan("olric", &[])], &[("olric", SLEEP)]);
+    let house = house(vec![staying_in_backoff("olric")], &[("olric", SLEEP)]);
     house.start().await;
     let pid = house.running("olric").await.pid;
     lock(&house.walls.usage).forks_refused = 7;
@@ -141,10 +149,8 @@ async fn an_oom_kill_quotes_the_profiles_limit_only_if_no_quota_replaces_it() {
         ("quotas.ipfs.memory = '1GiB'", "limit 64 MiB"),
         ("quotas.olric.memory = '1GiB'", "[quotas.SERVICE]"),
     ] {
-        let mut limited = plan("olric", &[]);
+        let mut limited = staying_in_backoff("olric");
         limited.limits.memory_bytes = Some(64 << 20);
-        // The long back-off keeps the reason in the status until the test has read it.
-        (limited.rules.backoff_initial, limited.rules.backoff_maximum) = (SOON, SOON);
         let house = house(vec![limited], &[("olric", SLEEP)]);
         house.registry.facts.set_settings(orama_config::settings::Settings::parse(settings).unwrap());
         house.start().await;
@@ -173,7 +179,7 @@ async fn what_the_kernel_cannot_hold_is_in_the_status_and_one_alarm() {
 
 #[actix::test]
 async fn a_refusal_is_told_once_counted_always_and_outlives_the_actor() {
-    let house = house(vec![plan("olric", &[])], &[("olric", SLEEP)]);
+    let house = house(vec![staying_in_backoff("olric")], &[("olric", SLEEP)]);
     house.start().await;
     let pid = house.running("olric").await.pid.unwrap();
     let refusals = house.registry.facts.refusals.clone();
@@ -194,10 +200,10 @@ async fn a_refusal_is_told_once_counted_always_and_outlives_the_actor() {
     assert_eq!((answer.refusals.len(), answer.refusals[0].count), (1, 5000));
     assert!(house.registry.facts.refusals.read(Some("gateway")).refusals.is_empty());
     // The recorded kill must not be blamed for the exit of the next run.
+    house.registry.services.ask(RestartService { name: "olric".into() }).await.unwrap().unwrap();
     let pid = house.wait("olric", |status| status.state == ServiceState::Running).await.pid.unwrap();
     kill(Pid::from_raw(pid.try_into().unwrap()), Signal::SIGSYS).unwrap();
-    let status =
-        house.wait("olric", |status| status.state == ServiceState::Backoff && status.restarts == 2).await;
+    let status = house.wait("olric", |status| status.state == ServiceState::Backoff).await;
     assert!(status.reason.contains("without a refusal on record"), "{}", status.reason);
     house.stop_all().await;
 }
