@@ -89,14 +89,19 @@ async fn start_with_entries(cluster: &Cluster, programs: &[&Path], entries: Entr
         fs::remove_dir_all(cluster.volume(node)).unwrap();
     }
     if entries == Entries::Strict {
-        let data = cluster.volume(1).join("rqlite");
-        fs::create_dir(&data).unwrap();
-        File::create(data.join("finalized")).unwrap();
+        mark_finalized(cluster, 1);
     }
     cluster.set_members(&[1, 2, 3][..programs.len()]);
     for (node, program) in (1..).zip(programs) {
         run(cluster, node, program).await;
     }
+}
+
+/// Release 0.6 writes strict entries on this node when it leads.
+fn mark_finalized(cluster: &Cluster, node: u8) {
+    let data = cluster.volume(node).join("rqlite");
+    fs::create_dir_all(&data).unwrap();
+    File::create(data.join("finalized")).unwrap();
 }
 
 /// Starts the node with `program`. If it is running it is killed first, so that `program` replays its log.
@@ -265,9 +270,12 @@ async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Gram
 
 #[actix_rt::test]
 async fn three_voters_agree_through_a_rolling_update_and_its_rollback() {
-    let cluster = started(169, &[&PREVIOUS]).await;
+    // Under a leader that is not finalized, 0.6 alone diverges: a restart forgets what `changes()` carries over.
+    let cluster = started(169, &[]).await;
+    start_with_entries(&cluster, &[&PREVIOUS], Entries::Strict).await;
     cluster.set_members(&[1, 2, 3]);
     for node in [2, 3] {
+        mark_finalized(&cluster, node);
         start(&cluster, node, &PREVIOUS, Some(JoinAs::Voter)).await;
     }
     let mut grammar = grammar::Grammar::new(3);
