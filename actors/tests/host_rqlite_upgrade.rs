@@ -97,7 +97,8 @@ async fn start_with_entries(cluster: &Cluster, programs: &[&Path], entries: Entr
     }
 }
 
-/// Release 0.6 writes strict entries on this node when it leads.
+/// Creates the file that tells the node's rqlite 0.6 that its release is finalized. As the leader, it then
+/// writes [`Entries::Strict`] to the Raft log.
 fn mark_finalized(cluster: &Cluster, node: u8) {
     let data = cluster.volume(node).join("rqlite");
     fs::create_dir_all(&data).unwrap();
@@ -270,7 +271,8 @@ async fn send_generated(cluster: &Cluster, node: u8, grammar: &mut grammar::Gram
 
 #[actix_rt::test]
 async fn three_voters_agree_through_a_rolling_update_and_its_rollback() {
-    // Under a leader that is not finalized, 0.6 alone diverges: a restart forgets what `changes()` carries over.
+    // Every node is finalized, since any may become the leader. Otherwise replicas can differ even without an
+    // update: SQL's `changes()` and `last_insert_rowid()` keep their values between requests, but not over a restart.
     let cluster = started(169, &[]).await;
     start_with_entries(&cluster, &[&PREVIOUS], Entries::Strict).await;
     cluster.set_members(&[1, 2, 3]);
