@@ -56,9 +56,10 @@ fn directory(facts: &Facts) -> Directory {
     let (nodes, redirect_port) = (facts.placement.nodes_in_order(), redirect_port(facts));
     let list = |policy: Arc<Policy>| {
         let (service, mut listing) = (&policy.name, Listing::default());
-        for (node_id, address) in
-            nodes.iter().filter(|(node_id, _)| facts.placement.runs_on(node_id, service))
-        {
+        let mut placed = Vec::from_iter(nodes.iter().filter(|(id, _)| facts.placement.runs_on(id, service)));
+        // Standbys stay listed, as the gateway's own probes may find a new instance first. It tries only so many nodes.
+        placed.sort_by_cached_key(|(node_id, _)| !facts.placement.serves_now(node_id, service));
+        for (node_id, address) in placed {
             let list = if facts.placement.serves(node_id, service) {
                 &mut listing.nodes
             } else {

@@ -4,13 +4,15 @@
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use orama_actors::shared::facts::{Facts, GATEWAY};
 use orama_actors::shared::lifecycle::machine::Phase;
+use orama_actors::shared::unlisted_ports::UnlistedPorts;
 use orama_actors::wg::INTERFACE;
 use orama_firewall::networks::Networks;
-use orama_firewall::{Limit, Opening, ROOT};
+use orama_firewall::{Limit, Opening, ROOT, Refusal};
 use orama_policy::Policy;
 use orama_protocol::agent::FirewallRule;
 use orama_protocol::alarms::AlarmName;
@@ -41,6 +43,8 @@ struct Filter {
     limits: Vec<(Ipv4Addr, Limit)>,
     /// Pairs of a worker's address and a service port that this worker may not reach.
     closed: Vec<(Ipv4Addr, u16)>,
+    /// The ports without a password that services without `tcp_connect` may not reach.
+    refusals: Vec<Refusal>,
     /// Once set it stays so, since the node goes on forwarding.
     networks: Option<Networks>,
 }
@@ -76,6 +80,12 @@ impl Filter {
             let ports = closed_ports(&policies, |service| facts.placement.runs_on(&worker, service));
             self.closed.extend(ports.into_iter().map(|port| (address, port)));
         }
+    }
+
+    /// Takes pairs of a uid and a port. A node that is not enrolled has no mesh.
+    fn refuse(&mut self, facts: &Facts, ports: &[(u32, u16)]) {
+        let Some(mesh) = facts.node.get().identity.map(|identity| identity.wg_ip) else { return };
+        self.refusals = ports.iter().map(|&(uid, port)| Refusal { uid, mesh, port }).collect();
     }
 }
 
@@ -145,21 +155,28 @@ impl Firewall {
 
     /// Keeps the services' open ports in line with their current profiles, and closes the ports of a service that
     /// is turned off.
-    pub(crate) async fn follow(self, facts: Facts) {
+    pub(crate) async fn follow(self, facts: Facts, volume_root: PathBuf) {
         // No filter was installed if the node uses another system's network, so there is nothing to update.
         if self.rules().is_empty() {
             return;
         }
         let (mut profiles, mut members) = (facts.profiles.watch(), facts.node.watch());
+        let mut finalized = facts.decisions.watch_finalized();
+        let mut unlisted = UnlistedPorts::new(&facts, &volume_root);
         loop {
+            let refused = unlisted.refresh().await;
             // Nothing announces the end of such a service.
             let is_lingering =
                 facts.profiles.policies().iter().any(|policy| facts.states.is_lingering(&policy.name));
-            let failure = self.change(|filter| filter.follow(&facts)).err();
-            facts.alarms.raise_or_clear(AlarmName::FIREWALL, failure.map(alarm_text));
+            let changed = self.change(|filter| {
+                filter.follow(&facts);
+                filter.refuse(&facts, &refused);
+            });
+            facts.alarms.raise_or_clear(AlarmName::FIREWALL, changed.err().map(alarm_text));
             tokio::select! {
                 Ok(()) = profiles.changed() => {}
                 Ok(()) = members.changed() => {}
+                Ok(()) = finalized.changed() => {}
                 () = tokio::time::sleep(std::time::Duration::from_millis(200)), if is_lingering => {}
                 else => return,
             }
@@ -223,9 +240,16 @@ impl Firewall {
             return Ok(());
         }
         let openings: Vec<_> = next.entries.iter().map(|entry| (entry.uid, entry.opening)).collect();
-        let Filter { limits, closed, networks, .. } = &next;
-        orama_firewall::apply_with_networks(INTERFACE, &openings, limits, closed, networks.as_ref())
-            .map_err(FirewallError)?;
+        let Filter { limits, closed, refusals, networks, .. } = &next;
+        orama_firewall::apply_with_networks(
+            INTERFACE,
+            &openings,
+            limits,
+            closed,
+            refusals,
+            networks.as_ref(),
+        )
+        .map_err(FirewallError)?;
         // A node must not forward without those rules.
         if current.networks.is_none() && networks.is_some() {
             own_network::prepare_node().map_err(FirewallError)?;

@@ -27,7 +27,7 @@ pub fn keep(file: &Path, facts: &Facts) -> Result<(), VaultError> {
         let mut text = text(
             &facts.node.get(),
             &services,
-            |node_id, service| facts.placement.serves(node_id, service),
+            |node_id, service| facts.placement.serves_now(node_id, service),
             hostname,
         );
         text.extend(apart.iter().map(|policy| of_own_network(&facts, policy)));

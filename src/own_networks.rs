@@ -15,10 +15,12 @@ const CLOSED_PORT: u16 = 1;
 /// Returns each address of the service's name, with the node that it leads to. This node comes first if it serves.
 pub fn addresses(facts: &Facts, policy: &Policy, own: Ipv4Addr) -> Vec<(Ipv4Addr, Ipv4Addr)> {
     let mut serving = facts.placement.nodes_in_order();
-    serving.retain(|(node_id, _)| facts.placement.serves(node_id, &policy.name));
+    serving.retain(|(node_id, _)| facts.placement.serves_now(node_id, &policy.name));
     serving.sort_by_key(|(_, address)| *address != own);
+    // While an instance moves, its address leads to another one, since clients may have cached it.
+    let count = serving.len().max(policy.instance_count().map_or(0, usize::from));
     (0..NAME_ADDRESSES)
-        .zip(serving)
+        .zip(serving.into_iter().cycle().take(count))
         .map(|(index, (_, node))| (name_address(policy.uid, index), node))
         .collect()
 }

@@ -141,6 +141,7 @@ pub async fn run_on(
     orama_actors::homes::start(facts, volume.data.root());
     orama_actors::images::start(facts, volume.data.root());
     orama_actors::serving::start(facts, volume.data.root());
+    orama_actors::scheduler::start(facts);
     names::keep(&settings.run.join(HOSTS), facts)?;
     follow_placement(&actors, network.firewall.clone());
     let user_of = |service: &str| {
@@ -196,7 +197,8 @@ fn follow_placement(actors: &ActorParts, firewall: Firewall) {
     let known = facts.clone();
     facts.tasks.forever("directory", move || directory::keep(file.clone(), known.clone()));
     let known = facts.clone();
-    facts.tasks.until_done("firewall", move || firewall.clone().follow(known.clone()));
+    let volume_root = actors.volume.root().to_owned();
+    facts.tasks.until_done("firewall", move || firewall.clone().follow(known.clone(), volume_root.clone()));
 }
 
 /// Sets up finalizing, and starts the secrets and statements actors.

@@ -106,6 +106,7 @@ fn plan(name: String) -> Arc<ServicePlan> {
         uid: 65_000,
         limits: Limits::default(),
         readiness: ReadinessPlan::None,
+        site: None,
         liveness: None,
         seccomp: "enforce".into(),
     })

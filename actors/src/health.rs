@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, WrapFuture};
 use orama_protocol::agent::HealthReport;
-use orama_protocol::alarms::AlarmName;
-use orama_protocol::services::HealthReply;
+use orama_protocol::alarms::{AlarmName, AlarmPrefix};
+use orama_protocol::services::{HealthReply, RecentRequests};
 
 use crate::shared::facts::{AlarmBook, Facts, LocalNode, ServiceStates};
 use crate::shared::lifecycle::machine::Phase;
@@ -20,7 +20,7 @@ pub const REPORT_URL: &str = "http://127.0.0.1:6001/v1/node/health";
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLY_LIMIT_BYTES: usize = 4096;
 
-/// The subjects that the actor uses. It publishes nothing but an alarm.
+/// The subjects that the actor uses. It publishes nothing but alarms.
 struct Inputs {
     node: LocalNode,
     alarms: AlarmBook,
@@ -91,14 +91,23 @@ impl HealthActor {
         })
     }
 
-    /// Logs the outcome of a report. `Ok` holds the number of client connections that the gateway has closed
-    /// because port 443 was full, which raises an alarm. `Err` says why the report failed.
-    fn note(&mut self, outcome: Result<usize, String>) {
-        let outcome = outcome.map(|cut| {
+    /// Raises the alarms for what the gateway says about its visitors.
+    fn raise_alarms(&self, reply: &HealthReply) {
+        let cut = reply.visitors_cut;
+        let text =
+            format!("port 443 is full, and has closed {cut} connections; point the name at more nodes");
+        self.inputs.alarms.raise_or_clear(AlarmName::VISITORS, (cut > 0).then_some(text));
+        for (service, RecentRequests { total, failed }) in &reply.failing {
             let text =
-                format!("port 443 is full, and has closed {cut} connections; point the name at more nodes");
-            self.inputs.alarms.raise_or_clear(AlarmName::VISITORS, (cut > 0).then_some(text));
-        });
+                format!("{failed} of {total} requests for {service} have failed in the last five minutes");
+            // It outlasts one lost reply, and ends by itself once the gateway no longer names the service.
+            self.inputs.alarms.raise_for(AlarmPrefix::REQUESTS.of(service), &text, 3 * self.every);
+        }
+    }
+
+    /// Logs the outcome of a report. `Err` says why it failed.
+    fn note(&mut self, outcome: Result<HealthReply, String>) {
+        let outcome = outcome.map(|reply| self.raise_alarms(&reply));
         match (&outcome, &self.failing) {
             (Err(why), before) if before.as_ref() != Some(why) => {
                 tracing::warn!("the gateway does not accept health reports: {why}");
@@ -125,17 +134,16 @@ impl Actor for HealthActor {
     }
 }
 
-async fn send(url: &str, report: &HealthReport) -> Result<usize, String> {
+async fn send(url: &str, report: &HealthReport) -> Result<HealthReply, String> {
     let client = crate::shared::peers::client(REPORT_TIMEOUT, None);
     let mut response = client.post(url).send_json(report).await.map_err(|error| error.to_string())?;
     let status = response.status();
-    let cut = response.json::<HealthReply>().limit(REPLY_LIMIT_BYTES);
-    let cut = tokio::time::timeout(REPORT_TIMEOUT, cut)
-        .await
-        .ok()
-        .and_then(Result::ok)
-        .map_or(0, |reply| reply.visitors_cut);
-    status.is_success().then_some(cut).ok_or_else(|| format!("answered {}", status.as_u16()))
+    if !status.is_success() {
+        return Err(format!("answered {}", status.as_u16()));
+    }
+    let reply = response.json::<HealthReply>().limit(REPLY_LIMIT_BYTES);
+    let reply = tokio::time::timeout(REPORT_TIMEOUT, reply).await.ok().and_then(Result::ok);
+    Ok(reply.unwrap_or_else(|| HealthReply::new(0)))
 }
 
 #[cfg(test)]
@@ -186,8 +194,21 @@ mod tests {
         let mut actor = HealthActor::new(Facts::default(), "http://127.0.0.1:1", "1", Instant::now());
         actor.note(Err("refused".into()));
         assert_eq!(actor.failing.as_deref(), Some("refused"));
-        actor.note(Ok(0));
+        actor.note(Ok(HealthReply::new(0)));
         assert_eq!(actor.failing, None);
+    }
+
+    #[test]
+    fn failing_requests_raise_an_alarm_that_ends_by_itself() {
+        let facts = Facts::default();
+        let mut actor = HealthActor::new(facts.clone(), "", "1", Instant::now());
+        let failing = [("shop".into(), RecentRequests { total: 40, failed: 12 })].into();
+        let reply = HealthReply { failing, ..HealthReply::new(0) };
+        actor.note(Ok(reply.clone()));
+        let alarm = facts.alarms.active().remove(0);
+        assert!(alarm.name == "requests-shop" && alarm.text.starts_with("12 of 40 requests"), "{alarm:?}");
+        actor.every(Duration::ZERO).note(Ok(reply));
+        assert!(facts.alarms.active().is_empty());
     }
 
     #[actix::test]

@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use orama_config::settings::declarations;
 use orama_config::settings::homes::Home;
 use orama_policy::Policy;
 use orama_protocol::alarms::{AlarmName, AlarmPrefix};
@@ -257,7 +256,7 @@ async fn load(inputs: &Inputs, volume_root: &Path) -> Result<(), String> {
             let data = match known.profiles.policy(name) {
                 Some(policy) => Some(policy).filter(|it| it.has_unshared_data()).map(|it| folder_of(&it))?,
                 // Its declaration may arrive later in this boot.
-                None => declarations::data_folder(name),
+                None => orama_policy::data_folder(name),
             };
             (!data.exists() || folder.missing.as_ref() == Some(&data)).then(|| (name.clone(), data))
         };

@@ -4,6 +4,7 @@
 
 mod disk;
 mod plan;
+mod removals;
 mod requests;
 mod unreachable;
 
@@ -11,7 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -21,10 +21,11 @@ use orama_protocol::routes::IMAGE_FILES;
 
 use self::disk::Disk;
 use self::plan::{Need, Plan};
+use self::removals::Removals;
 pub(crate) use self::requests::routes;
 pub use self::requests::{export, receive};
 use self::unreachable::Unreachable;
-use crate::shared::facts::images::{ImageState, Installed};
+use crate::shared::facts::images::ImageState;
 use crate::shared::facts::{
     AlarmBook, Facts, LocalImages, LocalNode, ServicePlacement, ServiceProfiles, ServiceStates,
 };
@@ -77,8 +78,11 @@ struct Keeper {
     disk: Disk,
     transfers: BTreeMap<Key, Transfer>,
     unreachable: Unreachable,
-    /// The images that were kept, and those that were installed, when the stores were last pruned.
-    pruned: Option<(BTreeMap<String, BTreeSet<Hash>>, usize)>,
+    removals: Removals,
+    /// The images that each service's store may hold. It is `None` until all stores have been pruned once.
+    stored: Option<BTreeMap<String, BTreeSet<Hash>>>,
+    /// The space that each service's store takes.
+    sizes: BTreeMap<String, u64>,
 }
 
 pub fn start(facts: &Facts, volume_root: &Path) {
@@ -93,7 +97,9 @@ impl Keeper {
             disk: Disk::new(&inputs.node, &inputs.images, volume_root),
             transfers: BTreeMap::new(),
             unreachable: Unreachable::default(),
-            pruned: None,
+            removals: Removals::default(),
+            stored: None,
+            sizes: BTreeMap::new(),
         }
     }
 
@@ -102,6 +108,7 @@ impl Keeper {
         let mut failures = 0_u32;
         let (mut node, mut profiles) = (inputs.node.watch(), inputs.profiles.watch());
         while node.wait_for(|node| node.volume_ready && node.phase.may_run_services()).await.is_ok() {
+            self.forget_uploads_of_removed().await;
             let plan = self.plan().await;
             if self.round(&plan).await {
                 failures = 0;
@@ -115,6 +122,20 @@ impl Keeper {
                 _ = profiles.changed() => {}
                 () = inputs.images.shared(PUBLISHER).wake.notified() => failures = 0,
                 () = tokio::time::sleep(due) => {}
+            }
+        }
+    }
+
+    async fn forget_uploads_of_removed(&mut self) {
+        let now = orama_runtime::system_time();
+        let Some(deployed) = self.inputs.images.deployed().filter(|_| !self.inputs.images.awaits_record())
+        else {
+            return;
+        };
+        let is_listed = |service: &str| self.inputs.profiles.root(service).is_some();
+        for (service, until) in self.removals.update(&deployed, is_listed, now) {
+            if let Err(error) = self.disk.forget_uploads(&service, until).await {
+                tracing::warn!(service, "cannot forget the uploads of a removed service: {error}");
             }
         }
     }
@@ -168,18 +189,30 @@ impl Keeper {
 
     /// Returns false if a file is missing or damaged.
     async fn install(&mut self, key: &Key) -> io::Result<bool> {
-        let image = key.1;
-        let installed = self.disk.change(&key.0, move |store, permit| {
-            Ok(store
-                .install(&image, permit)?
-                .map(|entrypoint| Installed { root: store.root(&image), entrypoint }))
-        });
-        let Some(installed) = installed.await? else { return Ok(false) };
-        tracing::info!(service = key.0, "image {:.12} is verified", image.to_string());
+        if !self.disk.install(key, self.verified_image(&key.0)).await? {
+            return Ok(false);
+        }
+        tracing::info!(service = key.0, "image {:.12} is verified", key.1.to_string());
         self.transfers.remove(key);
-        let state = ImageState::Installed(Arc::new(installed));
-        self.inputs.images.edit(PUBLISHER, |images| drop(images.insert(key.clone(), state)));
+        match self.disk.size(&key.0).await {
+            Ok(bytes) => self.publish_sizes([(key.0.clone(), bytes)].into()),
+            Err(error) => tracing::warn!(service = key.0, "cannot measure the images: {error}"),
+        }
         Ok(true)
+    }
+
+    /// Returns the service's latest version that has been verified in this boot.
+    fn verified_image(&self, service: &str) -> Option<Hash> {
+        let images = &self.inputs.images;
+        let is_verified =
+            |image: &Hash| matches!(images.state(service, *image), Some(ImageState::Installed(_)));
+        images.deployed()?.remove(service)?.into_iter().rfind(is_verified)
+    }
+
+    fn publish_sizes(&mut self, measured: BTreeMap<String, u64>) {
+        self.sizes.extend(measured);
+        self.sizes.retain(|_, bytes| *bytes > 0);
+        self.inputs.images.shared(PUBLISHER).bytes.store(self.sizes.values().sum(), Ordering::Relaxed);
     }
 
     /// Returns whether a file has arrived or the image is installed.
@@ -187,6 +220,10 @@ impl Keeper {
         let began = orama_runtime::now();
         let new = || Transfer { cursor: 0, source: None, peers: RoundRobin::new(), advanced_at: began };
         let transfer = self.transfers.entry(key.clone()).or_insert_with(new);
+        if self.disk.is_complete(key) {
+            transfer.cursor = 0;
+            return self.install(key).await;
+        }
         // After an error, the next turn looks at all files again.
         let mut needs =
             self.disk.receive(key, std::mem::take(&mut transfer.cursor), Default::default()).await?;
@@ -222,20 +259,33 @@ impl Keeper {
         Ok(has_advanced)
     }
 
+    /// Prunes only the stores that hold an image which is no longer kept. Pruning reads all manifests of a store, and
+    /// every upload waits for it.
     async fn prune(&mut self, plan: &Plan) {
+        if let Some(stored) = &mut self.stored {
+            let kept =
+                plan.kept.iter().flatten().flat_map(|(service, all)| all.iter().map(move |it| (service, it)));
+            let needed = plan.needed.iter().map(|((service, image), _)| (service, image));
+            for (service, image) in kept.chain(needed) {
+                stored.entry(service.clone()).or_default().insert(*image);
+            }
+        }
         let Some(kept) = &plan.kept else { return };
-        let installed =
-            self.inputs.images.all().values().filter(|it| matches!(it, ImageState::Installed(_))).count();
-        if self.pruned.as_ref().is_some_and(|(before, count)| (before, *count) == (kept, installed)) {
+        let due = self.stored.as_ref().map(|stored| {
+            let has_surplus =
+                |(service, images): &(&String, &BTreeSet<Hash>)| kept.get(*service) != Some(images);
+            BTreeSet::from_iter(stored.iter().filter(has_surplus).map(|(service, _)| service.clone()))
+        });
+        if due.as_ref().is_some_and(BTreeSet::is_empty) {
             return;
         }
         self.inputs.images.edit(PUBLISHER, |images| {
             images.retain(|(service, image), _| kept.get(service).is_some_and(|kept| kept.contains(image)));
         });
-        match self.disk.prune(kept).await {
-            Ok(bytes) => {
-                self.inputs.images.shared(PUBLISHER).bytes.store(bytes, Ordering::Relaxed);
-                self.pruned = Some((kept.clone(), installed));
+        match self.disk.prune(kept, due).await {
+            Ok(sizes) => {
+                self.publish_sizes(sizes);
+                self.stored = Some(kept.clone());
             }
             Err(error) => tracing::warn!("cannot delete the images that are no longer needed: {error}"),
         }

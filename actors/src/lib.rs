@@ -21,11 +21,12 @@ pub mod unlock;
 pub mod update;
 pub mod wg;
 
-// The loops that keep the guardian's shares, this node's copies of unshared data, deployed images, and the nodes that
-// serve that data. They own state as an actor does, but have no mailbox.
+// The loops that keep the guardian's shares, this node's copies of unshared data, deployed images, the number of a
+// service's instances, and the nodes that serve that data. They own state as an actor does, but have no mailbox.
 pub mod held;
 pub mod homes;
 pub mod images;
+pub mod scheduler;
 pub mod serving;
 
 // The links to all actors, and what they share.

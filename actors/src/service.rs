@@ -17,7 +17,7 @@ use orama_protocol::alarms::AlarmPrefix;
 use tokio::sync::{Notify, oneshot};
 
 use crate::shared::facts::{
-    AlarmBook, Facts, LocalNode, OwnerDecisions, ServiceProfiles, ServiceStates, Statements,
+    Active, AlarmBook, Facts, LocalNode, OwnerDecisions, ServiceProfiles, ServiceStates, Statements,
 };
 use crate::shared::ports::{Child, Console};
 use crate::shared::refusals::RefusalBook;
@@ -25,6 +25,8 @@ use crate::shared::run::Run;
 use crate::shared::run::{COLLECT_TIMEOUT, collect_leftover};
 use crate::shared::supervise::Outlet;
 
+mod command_probe;
+mod first_start;
 pub(crate) mod group;
 mod handover;
 mod job;
@@ -35,12 +37,14 @@ mod plan;
 pub mod probe;
 pub mod programs;
 mod quota;
+mod readiness;
 pub mod reasons;
 pub mod replicas;
 mod reporting;
 mod runner;
 mod sandboxed;
 pub mod seat;
+mod site;
 pub mod tasks;
 mod unsupervised;
 mod verdict;
@@ -56,11 +60,10 @@ use job::JobState;
 use launch::LaunchThread;
 use machine::{Action, Event, Phase, State};
 use reasons::Wall;
+use site::SiteState;
 
 crate::shared::facts::claim_publisher!(Service);
 
-/// The shortest pause between two readiness probes during a start. A service takes about a second to start.
-const PROBE_EVERY: Duration = Duration::from_millis(100);
 /// The interval at which a running service's resource use is sampled for status. The kernel enforces the
 /// limits.
 const CHECK_LIMITS_EVERY: Duration = Duration::from_secs(3);
@@ -78,7 +81,7 @@ struct Inputs {
     services: Outlet<ServiceChanged>,
     node: LocalNode,
     alarms: AlarmBook,
-    /// It is used only for the path of the open volume.
+    /// It is used only for the path of the open volume, and for the time of a first version.
     statements: Statements,
     decisions: OwnerDecisions,
     profiles: ServiceProfiles,
@@ -112,6 +115,13 @@ pub struct ServiceActor {
     /// The running readiness probe. It and the liveness probe are cancelled when the phase changes.
     readiness_probe: Option<SpawnHandle>,
     liveness_probe: Option<SpawnHandle>,
+    /// The next look at the progress of a first start, which is cancelled likewise.
+    progress_sample: Option<SpawnHandle>,
+    /// The HTTP status with which the last probe of this start has failed.
+    start_status: Option<u16>,
+    site: SiteState,
+    /// The profile and the version of the current process, if it has a probe task.
+    probed: Option<Active>,
     last_restart: Option<LastRestart>,
     /// The times of recent crashes, measured from the start of this actor.
     crashes: Vec<Duration>,
@@ -197,6 +207,10 @@ impl ServiceActor {
             job: JobState::default(),
             readiness_probe: None,
             liveness_probe: None,
+            progress_sample: None,
+            start_status: None,
+            site: SiteState::default(),
+            probed: None,
             last_restart: None,
             crashes: Vec::new(),
             notify_listener: None,
@@ -230,10 +244,16 @@ impl ServiceActor {
         let (state, actions) = machine::step(&self.plan.rules, &self.state, event, self.uptime(), jitter);
         let previous = std::mem::replace(&mut self.state, state);
         if self.state.phase != before {
-            let futures = [self.readiness_probe.take(), self.liveness_probe.take(), self.draining.take()];
+            let futures = [
+                self.readiness_probe.take(),
+                self.liveness_probe.take(),
+                self.progress_sample.take(),
+                self.draining.take(),
+            ];
             for future in futures.into_iter().flatten() {
                 context.cancel_future(future);
             }
+            self.stop_watching_site(context);
             self.limits_hit.clear();
             self.next_restart = None;
         }
@@ -271,7 +291,9 @@ impl ServiceActor {
             Phase::Stopping => matches!(event, Event::Exited(_) | Event::StepDone | Event::SpawnFailed(_)),
             Phase::Preparing | Phase::Starting | Phase::Running => false,
         };
-        if is_between && let Some(policy) = self.inputs.profiles.policy(&self.plan.name) {
+        if is_between && let Some(active) = self.inputs.profiles.active(&self.plan.name) {
+            let policy = Arc::clone(&active.policy);
+            self.probed = policy.probe_task().map(|_| active);
             self.plan =
                 Arc::new(ServicePlan::on_side(&policy, self.inputs.states.instances(&policy.name).newest));
             self.public = policy.public_port().map(|_| Arc::clone(&policy));
@@ -283,10 +305,14 @@ impl ServiceActor {
         match action {
             Action::Prepare(step) => self.spawn(Some(step), context),
             Action::Spawn if self.plan.job.is_some() => self.start_job(context),
-            Action::Spawn => self.spawn(None, context),
+            Action::Spawn => {
+                self.decide_whether_site_must_answer();
+                self.spawn(None, context);
+            }
             Action::AwaitReady => self.await_ready(context),
             Action::Watch => {
                 self.watch_readiness(verdict::Readiness::default(), context);
+                self.watch_site(context);
                 self.watch_liveness(context);
             }
             Action::SetTimer { number, after } => {

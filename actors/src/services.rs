@@ -272,7 +272,7 @@ impl ServicesActor {
         }
     }
 
-    /// Stops the services that their data or their image keeps from running, and starts those that now may.
+    /// Stops the services that their data, their image or the scheduler keeps from running, and starts those that now may.
     fn follow_holds(&mut self) {
         let inputs = self.inputs.clone();
         for entry in self.services.table.entries() {
@@ -284,11 +284,12 @@ impl ServicesActor {
             if !inputs.states.may_start(name) {
                 self.barred.borrow_mut().insert(name.clone());
                 // A service that waits for the boot's check or for its image is not counted as stopped on purpose.
-                let (is_due, why) = match inputs.copies.may_run(name) {
-                    true => (!inputs.states.is_at_rest(name), "it has no image here"),
-                    false => {
-                        (inputs.copies.held_by(name) != Some(Hold::Checking), "its data is not current here")
-                    }
+                let (is_due, why) = if inputs.placement.is_standby(name) {
+                    (!inputs.states.is_at_rest(name), "other nodes have its instances")
+                } else if inputs.copies.may_run(name) {
+                    (!inputs.states.is_at_rest(name), "it has no image here")
+                } else {
+                    (inputs.copies.held_by(name) != Some(Hold::Checking), "its data is not current here")
                 };
                 if is_due
                     || inputs.states.run(name).is_some()
@@ -307,10 +308,11 @@ impl ServicesActor {
     fn advance(&mut self, context: &mut Context<Self>) {
         let mut order = self.services.table.order();
         let inputs = &self.inputs;
-        // The boot waits for the checks of a disk and of an image, but not for what they find missing.
+        // The boot waits for the checks of a disk, a version and an image, but not for what they find missing.
         order.retain(|node| {
             let name = &node.name;
-            let is_checked = inputs.copies.held_by(name) == Some(Hold::Checking);
+            let is_checked = inputs.copies.held_by(name) == Some(Hold::Checking)
+                || inputs.placement.is_asking_for_version(name);
             (inputs.copies.may_run(name) || is_checked)
                 && (inputs.images.image_of(name).is_ok() || inputs.images.is_verifying(name))
         });
@@ -392,6 +394,11 @@ impl ServicesActor {
     /// mounted and verified.
     fn startable(&self, name: &str) -> Result<Link<ServiceActor>, OrderError> {
         let link = self.link(name)?;
+        if self.inputs.placement.is_standby(name) {
+            self.barred.borrow_mut().insert(name.into());
+            let reason = "other nodes have its instances; see `orama ps`".into();
+            return Err(OrderError::NotNow { name: name.into(), phase: "a standby", reason });
+        }
         if !self.inputs.placement.runs_here(name) {
             return Err(OrderError::TurnedOff(name.into()));
         }
@@ -512,6 +519,7 @@ impl Handler<StopAll> for ServicesActor {
         let (starts, before) = (Rc::clone(&self.starts), self.starts.get());
         let stop = async move {
             let is_cancelled = || starts.get() != before;
+            stop::hand_over(&inputs.placement, is_cancelled).await;
             let _draining = drain(&inputs.intentions, &inputs.profiles, &inputs.states, is_cancelled).await;
             stop_all(&table, &inputs.profiles, &inputs.states, &message.why, is_cancelled).await;
         };

@@ -139,8 +139,7 @@ async fn follow(inputs: &Inputs, volume_root: &Path) {
 
 /// Waits while a witness has later settings. While this node was off, the owner may have chosen another copy.
 async fn wait_for_settings(inputs: &Inputs) {
-    let _or_shutdown =
-        inputs.node.watch().wait_for(|node| view::knows_members(&inputs.node, node)).await.map(drop);
+    let _or_shutdown = inputs.node.watch().wait_for(|node| inputs.node.knows_members(node)).await.map(drop);
     let began = orama_runtime::now();
     while let Some(view) = View::of(inputs)
         && orama_runtime::elapsed(began) < SETTINGS_LIMIT

@@ -165,7 +165,11 @@ impl State {
         // Without readable declarations, no service is known to be removed.
         if let Some(declared) = &latest.declarations {
             let listed = Vec::from_iter(lock(&self.machine).profiles.iter().map(|it| it.name().to_owned()));
-            let is_listed = |name: &str| declared.contains_key(name) || listed.iter().any(|it| it == name);
+            let is_listed = |name: &str| {
+                declared.contains_key(name)
+                    || latest.awaited.contains(name)
+                    || listed.iter().any(|it| it == name)
+            };
             if let Err(why) = self.files.clear_removed(is_listed) {
                 tracing::error!(
                     "cannot delete a removed service's credentials: {why}; the next boot tries again"
@@ -210,9 +214,13 @@ impl State {
 /// Returns the latest settings, with any credentials that a worker has fetched, and this node's id.
 fn latest_of(Inputs { node, statements, secrets, .. }: &Inputs) -> (Latest, String) {
     let node_id = node.variables().map(|variables| variables.node_id).unwrap_or_default();
-    let statement = statements.statement(Latest::KIND);
-    let mut fetched = statement.as_ref().map(|it| secrets.fetched_credentials(it)).unwrap_or_default();
-    let mut latest = Latest::of(statement);
+    let merged = statements.settings();
+    let mut fetched =
+        merged.as_ref().map(|it| secrets.fetched_credentials(&it.credentials_sha256)).unwrap_or_default();
+    let mut latest = match merged {
+        Ok(merged) => Latest::of(&merged),
+        Err(why) => Latest::unreadable(statements.statement(Latest::KIND), why),
+    };
     for (service, values) in latest.credentials.iter_mut().filter(|(_, values)| values.is_none()) {
         *values = fetched.remove(service);
     }
@@ -266,8 +274,12 @@ impl Setup {
         let profile = |shipped: &Shipped| Profile::new(shipped.clone(), pinned[&shipped.policy.name].clone());
         let profiles = Vec::from_iter(shipped.iter().map(profile));
         facts.profiles.publish_list(PUBLISHER, profiles.iter().map(Profile::listed).collect());
-        let machine =
-            Arc::new(Mutex::new(Machine { keeper, profiles, listed_for: 0, unlisted: BTreeMap::new() }));
+        let machine = Arc::new(Mutex::new(Machine {
+            keeper,
+            profiles,
+            listed_for: Default::default(),
+            unlisted: BTreeMap::new(),
+        }));
         let state = State { machine, files: Arc::new(Files::new(volume_root)) };
         let (inputs, services, (changes, runs)) = (facts.into(), services.clone(), Default::default());
         let for_trials = (facts.copies.clone(), facts.refusals.clone());
@@ -365,7 +377,7 @@ impl Setup {
 
     async fn report_profile(
         &self,
-        ProfileReport { service, stored, sequence, change, detail, is_leaving, .. }: ProfileReport,
+        ProfileReport { service, stored, sequence, record, change, detail, is_behind, is_leaving, .. }: ProfileReport,
     ) -> bool {
         let (file, alarm) = (profile_file(&service), AlarmPrefix::PROFILE.of(&service));
         let removed = is_leaving.then(|| service.clone());
@@ -387,9 +399,10 @@ impl Setup {
         self.inputs.profiles.publish_progress(
             PUBLISHER,
             &service,
-            sequence,
+            [sequence, record],
             change,
             detail.or(failure.clone()),
+            is_behind,
         );
         failure.is_none()
     }
@@ -419,13 +432,14 @@ impl Actor for SettingsActor {
         context.add_message_stream(on_change(&inputs.node, inputs.membership.watch_machines(), Place));
         // A node learns a service's first home from its peers, and from then on has no trial of it to wait for.
         // A new version is tried once its image is installed and its task has succeeded.
-        let (known, mut away) = (
-            inputs.clone(),
-            (inputs.placement.away_from_home(), inputs.images.all(), inputs.profiles.verdicts()),
-        );
+        // A node without a version waits to hear which one the instances run.
+        let watched = |Inputs { placement, images, profiles, .. }: &Inputs| {
+            (placement.away_from_home(), images.all(), profiles.verdicts(), placement.versions_elsewhere())
+        };
+        let (known, mut before) = (inputs.clone(), watched(inputs));
         let has_moved = move |_: &Reconcile| {
-            let now = (known.placement.away_from_home(), known.images.all(), known.profiles.verdicts());
-            std::future::ready(std::mem::replace(&mut away, now.clone()) != now)
+            let now = watched(&known);
+            std::future::ready(std::mem::replace(&mut before, now.clone()) != now)
         };
         context.add_message_stream(
             on_change(&inputs.node, inputs.profiles.watch(), Reconcile).filter(has_moved),
@@ -482,6 +496,7 @@ impl Handler<Reconcile> for SettingsActor {
         let (setup, (mut latest, node_id)) = (Rc::clone(&self.setup), latest_of(&self.setup.inputs));
         (latest.away, latest.images) = (setup.inputs.placement.away_from_home(), setup.inputs.images.all());
         latest.verdicts = setup.inputs.profiles.verdicts();
+        latest.elsewhere = setup.inputs.placement.versions_elsewhere();
         let is_worker = setup.inputs.placement.is_worker(&node_id);
         let plan =
             setup.state.step(|machine| machine.step(&latest, &node_id, is_worker, &setup.runs.borrow()));
@@ -492,6 +507,11 @@ impl Handler<Reconcile> for SettingsActor {
         for report in &plan.profiles {
             setup.publish_credentials(report);
             setup.inputs.profiles.publish_awaited_version(PUBLISHER, &report.service, report.awaited.clone());
+            setup.inputs.profiles.publish_profile_behind(
+                PUBLISHER,
+                &report.service,
+                report.is_profile_behind,
+            );
             // A deployed service gets its first version without a trial.
             if report.active.root.is_deployed()
                 && setup.inputs.profiles.active(&report.service).is_some_and(|it| !it.is(&report.active))

@@ -13,7 +13,9 @@ pub mod finalize;
 pub mod logs;
 pub(crate) mod record_problem;
 pub mod refusals;
+pub(crate) mod regressions;
 pub(crate) mod run;
+pub mod unlisted_ports;
 
 // Who belongs to the cluster, and with which secrets.
 pub(crate) mod admission;

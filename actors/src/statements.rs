@@ -2,6 +2,7 @@
 //! from a gateway, the CLI or a peer. It also finalizes the release, but leaves acting on all other
 //! statements to other actors.
 
+mod digests;
 mod machine;
 mod peers;
 

@@ -17,7 +17,7 @@ use orama_protocol::trials::{Trial, Turn};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use self::machine::{Action, Event, Machine};
+use self::machine::{Action, Checked, Event, Machine};
 pub use self::peers::{Answer, MeshPeers, Peers};
 pub use self::release::{BootEntry, Count, RELEASE_CHECK, ReleaseTrial};
 use self::turn::{Stage, Survey, is_stopped};
@@ -165,6 +165,9 @@ impl<P: Peers + 'static> TrialsActor<P> {
                 self.observe(number, trial, pause, context, async |setup, it| setup.check(it))
             }
             Action::End(outcome) => {
+                if let Some(service) = trial.service() {
+                    setup.inputs.profiles.publish_on_trial(PUBLISHER, service, false);
+                }
                 if let (Outcome::Confirmed, Kind::Profile { new, .. }) = (&outcome, &change.kind) {
                     setup.inputs.refusals.forget_allowed(&new.policy);
                 }
@@ -242,7 +245,8 @@ impl<P: Peers> Setup<P> {
                 self.network.iter().for_each(|network| network.switch("switching to network", to.clone()));
             }
             (Kind::Profile { old, .. }, Some(why)) => {
-                self.restart(old, format!("reverting its profile: {why}"))
+                self.inputs.profiles.publish_on_trial(PUBLISHER, &old.policy.name, false);
+                self.restart(old, format!("reverting its profile: {why}"));
             }
             (Kind::Profile { new, .. }, None) => {
                 let revision = new.revision.as_deref().unwrap_or("of the release");
@@ -250,6 +254,7 @@ impl<P: Peers> Setup<P> {
                     Some(image) => format!("trying image {:.12}", image.to_string()),
                     None => format!("trying profile {revision} in {} mode", new.mode()),
                 };
+                self.inputs.profiles.publish_on_trial(PUBLISHER, &new.policy.name, true);
                 self.restart(new, why);
             }
         }
@@ -292,6 +297,10 @@ impl<P: Peers> Setup<P> {
         let sites = inputs.placement.shared_sites().into_keys().filter(|it| {
             inputs.profiles.policy(it).is_some_and(|it| it.public_port().is_some() && !it.overlaps())
         });
+        let is_placed = |node: &Ipv4Addr| {
+            trial.service().is_some_and(|it| inputs.placement.runs_on(&orama_protocol::node_id(*node), it))
+        };
+        let placed = peers.iter().flat_map(BTreeMap::keys).copied().filter(is_placed).collect();
         Event::Polled(Survey {
             own: self.own(),
             peers,
@@ -300,6 +309,8 @@ impl<P: Peers> Setup<P> {
             services,
             groups,
             sites: sites.collect(),
+            is_standby: trial.service().is_some_and(|service| inputs.placement.is_standby(service)),
+            placed,
         })
     }
 
@@ -319,7 +330,12 @@ impl<P: Peers> Setup<P> {
             .services()
             .remove(name)
             .filter(|_| self.inputs.node.get().phase == Phase::Running);
-        Event::Checked(status.map(Box::new), self.inputs.refusals.first_blocked(name))
+        let failing = self.inputs.profiles.failing(name);
+        Event::Checked(Box::new(Checked {
+            status,
+            blocked: self.inputs.refusals.first_blocked(name),
+            failing,
+        }))
     }
 }
 

@@ -23,6 +23,7 @@ use crate::shared::lifecycle::machine::Event;
 use crate::shared::lifecycle::{BootEvent, Load};
 use crate::shared::ports::Console;
 use crate::shared::seed::Ownership;
+use crate::shared::shares::GuardianClient;
 use crate::shared::supervise::{Link, Outlet};
 use crate::wg::{Limits, WgActor};
 
@@ -37,8 +38,6 @@ mod provision;
 mod recovery;
 mod scrub;
 
-#[cfg(feature = "loopback")]
-use crate::shared::shares::GuardianClient;
 pub(crate) use discovery::FindGuardians;
 pub use owner::{CosignedUnlock, GetChallenge, GetGenesisKey, OwnerRejection, OwnerUnlock};
 pub use provision::{Keeper, NodeSetup, ProvisionError, Recovered, RecoverySeal};

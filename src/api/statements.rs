@@ -30,6 +30,7 @@ pub async fn accept(node: web::Data<NodeContext>, statement: web::Json<OwnerStat
 pub struct ListQuery {
     #[serde(default)]
     full: bool,
+    kind: Option<String>,
 }
 
 pub async fn list(
@@ -42,6 +43,7 @@ pub async fn list(
         Ok(report) => report,
         Err(error) => return refuse(code_of_status(error.status()), describe(&error)),
     };
+    report.statements.extend(query.kind.as_ref().and_then(|kind| facts.statements.statement(kind)));
     // A node file is kept outside the cluster, and may be stolen without the wallet.
     if super::operator::is_from_file(&request, &node) {
         report.statements.iter_mut().for_each(|statement| statement.secret = None);

@@ -17,7 +17,8 @@ const GATEWAY_LAYERS: Layers = &["server", "wiring", "api", "controllers", "regi
 /// The three in the middle are the folder `shared`; `cluster/cli/src/shared.rs` says what each is for.
 const CLI_LAYERS: Layers = &[
     "commands",
-    "archive backup_client cluster_name container credentials recover replicas rotate task_runs",
+    "volumes",
+    "archive backup_client cluster_name container credentials instances previous_release recover replicas rotate task_runs",
     "ownership statement wallet",
     "connection consent environment fleet removed selection",
     "clients",
@@ -30,7 +31,7 @@ const CLI_LEAVES: &str = "bounded failure local output prerequisites suggest tex
 const ACTOR_LAYERS: Layers = &[
     "registry stand_in",
     "boot",
-    "enroll health held images membership serving trials update",
+    "enroll health held images membership scheduler serving trials update",
     "secrets settings statements unlock",
     "services",
     "service",
@@ -217,7 +218,8 @@ fn the_image_builders_imports_form_no_cycle() {
 
 #[test]
 fn each_top_level_module_of_the_actors_is_an_actor_in_the_registry() {
-    const OTHERS: [&str; 8] = ["held", "homes", "images", "lib", "registry", "serving", "shared", "stand_in"];
+    const OTHERS: [&str; 9] =
+        ["held", "homes", "images", "lib", "registry", "scheduler", "serving", "shared", "stand_in"];
     let sources = BTreeMap::from_iter(sources());
     let registry = &sources["actors/src/registry.rs"];
     for (path, text) in &sources {

@@ -7,7 +7,7 @@ use crate::shared::facts::{Facts, ServiceStates};
 use crate::shared::supervise::{Link, unless_gone};
 use crate::unlock::{Close, UnlockActor};
 
-/// Waits until every service has stopped. That takes at most the drain and each service's own grace.
+/// Waits until every service has stopped. That takes at most the move of its instances, the drain and each service's own grace.
 pub async fn stop_services(services: &Link<ServicesActor>, facts: &Facts, why: &str) {
     stop_every_service(services, &facts.states, why).await;
 }

@@ -6,8 +6,8 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
 
 use actix_web::web::Bytes;
 use orama_container::{Hash, Needs, Permit, Store};
@@ -15,6 +15,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::plan::UPLOAD_KEPT;
 use super::{Key, PUBLISHER};
+use crate::shared::facts::images::{ImageState, Installed};
 use crate::shared::facts::{LocalImages, LocalNode};
 
 const IMAGES: &str = "images";
@@ -93,18 +94,9 @@ impl Disk {
         answered.await.map_err(|_| io::Error::other("a thread panicked"))?
     }
 
-    pub async fn change<T: Send + 'static>(
-        &self,
-        service: &str,
-        work: impl FnOnce(&Store, Permit<'_>) -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let store = self.store(service);
-        self.run(self.turn().await, move |_, permit| work(&store, permit)).await
-    }
-
     pub async fn receive(&self, (service, image): &Key, cursor: u64, pack: Bytes) -> io::Result<Needs> {
-        let image = *image;
-        self.change(service, move |store, permit| store.receive(&image, cursor, &pack, permit)).await
+        let (store, image) = (self.store(service), *image);
+        self.run(self.turn().await, move |_, permit| store.receive(&image, cursor, &pack, permit)).await
     }
 
     /// Records a request for an upload. It blocks.
@@ -112,6 +104,51 @@ impl Disk {
         let folder = self.folder(service).join(UPLOADS);
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         File::create(folder.join(image.to_string()))?.set_modified(orama_runtime::system_time())
+    }
+
+    /// Records that a request has found all files of an upload, so that the loop need not look for them again.
+    pub fn note_complete(&self, key: &Key) {
+        *self.complete() = Some(key.clone());
+    }
+
+    /// Each attempt to install the image forgets this.
+    pub fn is_complete(&self, key: &Key) -> bool {
+        self.complete().as_ref() == Some(key)
+    }
+
+    fn complete(&self) -> MutexGuard<'_, Option<Key>> {
+        self.images.shared(PUBLISHER).complete.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Builds and verifies a root, and returns false if a file is missing or damaged. The image is published within the
+    /// turn, so that a request that has waited for the turn finds it installed.
+    pub async fn install(&self, key: &Key, verified: Option<Hash>) -> io::Result<bool> {
+        let key = key.clone();
+        let install = move |disk: &Self, permit: Permit<'_>| {
+            disk.complete().take_if(|complete| *complete == key);
+            let store = disk.store(&key.0);
+            let Some(entrypoint) = store.install_beside(&key.1, verified.as_ref(), permit)? else {
+                return Ok(false);
+            };
+            let state = ImageState::Installed(Arc::new(Installed { root: store.root(&key.1), entrypoint }));
+            disk.images.edit(PUBLISHER, |images| drop(images.insert(key, state)));
+            Ok(true)
+        };
+        self.run(self.turn().await, install).await
+    }
+
+    /// Forgets the service's uploads that have had no request after that time.
+    pub async fn forget_uploads(&self, service: &str, until: SystemTime) -> io::Result<()> {
+        let folder = self.folder(service).join(UPLOADS);
+        let forget = move |_: &Self, _: Permit<'_>| {
+            for path in names_in(&folder)?.iter().map(|name| folder.join(name)) {
+                if fs::metadata(&path)?.modified()? <= until {
+                    fs::remove_file(path)?;
+                }
+            }
+            Ok(())
+        };
+        self.run(self.turn().await, forget).await
     }
 
     /// Returns the service's uploads that are kept, each with the time since its last request, and forgets the others.
@@ -149,24 +186,38 @@ impl Disk {
         self.run(self.turn().await, all).await
     }
 
-    /// Deletes all other images. Returns the space that the remaining ones take.
-    pub async fn prune(&self, kept: &BTreeMap<String, BTreeSet<Hash>>) -> io::Result<u64> {
+    /// Returns the space that the service's images take. It needs no turn, so no upload waits for it.
+    pub async fn size(&self, service: &str) -> io::Result<u64> {
+        let (disk, store) = (self.clone(), self.store(service));
+        let measure = move || store.size(&|bytes, inodes| disk.permit(bytes, inodes));
+        orama_runtime::blocking(measure).await.map_err(io::Error::other)?
+    }
+
+    /// Deletes all other images, from the stores of `only` or else from all. Returns the space that each of those
+    /// stores takes afterwards.
+    pub async fn prune(
+        &self,
+        kept: &BTreeMap<String, BTreeSet<Hash>>,
+        only: Option<BTreeSet<String>>,
+    ) -> io::Result<BTreeMap<String, u64>> {
         if !self.volume_root.join(IMAGES).exists() {
-            return Ok(0);
+            return Ok(BTreeMap::new());
         }
         let mut kept = kept.clone();
         let all = move |disk: &Self, permit: Permit<'_>| {
-            let mut bytes = 0;
-            for service in names_in(&disk.volume_root.join(IMAGES))? {
+            let mut sizes = BTreeMap::new();
+            let mut services = names_in(&disk.volume_root.join(IMAGES))?;
+            services.retain(|service| only.as_ref().is_none_or(|only| only.contains(service)));
+            for service in services {
                 // An upload may have begun since the caller looked.
                 let mut images = kept.remove(&service).unwrap_or_default();
                 images.extend(disk.uploads_of(&service)?.into_iter().map(|((_, image), _)| image));
-                bytes += disk.store(&service).prune(&images, permit)?;
+                sizes.insert(service.clone(), disk.store(&service).prune(&images, permit)?);
                 if images.is_empty() {
                     fs::remove_dir_all(disk.folder(&service))?;
                 }
             }
-            Ok(bytes)
+            Ok(sizes)
         };
         self.run(self.turn().await, all).await
     }

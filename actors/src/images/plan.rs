@@ -62,7 +62,8 @@ impl Plan {
     pub fn of(inputs: &Inputs, uploads: Option<Vec<(Key, Duration)>>) -> Self {
         let deployed = inputs.images.deployed();
         let is_changing = is_changing(&inputs.profiles, &inputs.states);
-        let is_sure = deployed.is_some() && uploads.is_some() && !is_changing;
+        let is_sure =
+            deployed.is_some() && uploads.is_some() && !is_changing && !inputs.images.awaits_record();
         let own_id = inputs.node.variables().map(|it| it.node_id).unwrap_or_default();
         let (mut needed, mut kept) = (Vec::new(), BTreeMap::<String, BTreeSet<Hash>>::new());
         let mut add = |key: Key, need: Option<Need>| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actix_web::{HttpRequest, HttpResponse, web};
 use futures_util::stream::{Stream, try_unfold};
-use orama_container::Export;
+use orama_container::{Export, Needs};
 use orama_protocol::images::{ImageProgress, ImageQuery, WANTED_MAX, Wanted};
 use orama_protocol::routes::IMAGE_FILES;
 
@@ -73,7 +73,14 @@ pub async fn receive(
         match known.state(&key.0, image) {
             Some(ImageState::Installed(_)) => progress.installed = true,
             state => {
-                let needs = disk.store(&key.0).receive(&image, cursor, &pack, permit)?;
+                let needs = if disk.is_complete(&key) {
+                    Needs::default()
+                } else {
+                    disk.store(&key.0).receive(&image, cursor, &pack, permit)?
+                };
+                if needs.wanted.is_empty() {
+                    disk.note_complete(&key);
+                }
                 // If the installation finds a file damaged, the next request has to look at all of them.
                 progress.cursor = if needs.wanted.is_empty() { 0 } else { needs.cursor };
                 (progress.wanted, progress.missing_bytes) = (needs.wanted, needs.missing_bytes);

@@ -9,13 +9,11 @@ use std::time::Duration;
 use actix::{AtomicResponse, Handler};
 use actix_web::{HttpResponse, web};
 use orama_config::grant::Applicant;
-use orama_config::settings::Document;
 use orama_config::settings::credentials::{INHERITED, Values};
 use orama_protocol::alarms::AlarmName;
 use orama_protocol::roles::CONTROL_PLANE_SECRETS;
 use orama_protocol::rotation::GrantRequest;
 use orama_protocol::routes::CREDENTIALS;
-use orama_protocol::statement::Body as _;
 use orama_wallet::{
     PLAINTEXT_LIMIT_BYTES, PublicKey, SealError, SecretKey, sealed_from_text, sealed_to_text,
 };
@@ -51,9 +49,11 @@ async fn seal_for(inputs: &Inputs, request: &GrantRequest) -> Result<String, Box
     // A stolen disk reveals the WireGuard key, so the worker must pass the same checks as for a grant.
     ask(&inputs.secrets, Issue(request.clone())).await?;
     let worker = Applicant::open(request, &*ask(&inputs.secrets, SharedKey(request.node_id.clone())).await?)?;
-    let statement = inputs.statements.statement(Document::KIND).filter(|it| it.secret.is_some());
-    let statement = statement.ok_or("this node has no credentials")?;
-    let document = Document::of(&statement)?;
+    let merged = inputs.statements.settings()?;
+    if merged.lacks_secrets {
+        return Err("this node has no credentials".into());
+    }
+    let document = &merged.document;
     let mut assigned = document.credentials_of_worker(&worker.node_id);
     if let Some(inherited) = document.credentials().remove(INHERITED).flatten() {
         // The placement in the facts may lag behind the statement.
@@ -66,7 +66,7 @@ async fn seal_for(inputs: &Inputs, request: &GrantRequest) -> Result<String, Box
         let names = used.filter(|name| !CONTROL_PLANE_SECRETS.contains(name)).collect();
         assigned.insert(INHERITED.into(), inherited.select(&names, &Values::default()));
     }
-    let text = Zeroizing::new(serde_json::to_vec(&(statement.sha256(), assigned))?);
+    let text = Zeroizing::new(serde_json::to_vec(&(&merged.credentials_sha256, assigned))?);
     Ok(seal_in_parts(&worker.key, &text)?)
 }
 
@@ -117,19 +117,21 @@ pub(super) async fn follow(inputs: Inputs) {
     }
 }
 
-/// Returns the hash of the settings, if they assign this node a service whose credentials it lacks.
+/// Returns the hash of the credentials, if the settings assign this node a service whose credentials it lacks.
 fn lacking(inputs: &Inputs) -> Option<String> {
     let own = inputs.node.variables()?.node_id;
-    let statement = inputs.statements.statement(Document::KIND);
-    // A node that was just demoted may still have the statement's secret, but is about to drop it.
-    let statement = statement.filter(|it| it.secret.is_none() || inputs.placement.is_worker(&own))?;
-    let (document, fetched) =
-        (Document::of(&statement).ok()?, inputs.secrets.fetched_credentials(&statement));
+    // A node that was just demoted may still have the statements' secrets, but is about to drop them.
+    let merged = inputs
+        .statements
+        .settings()
+        .ok()
+        .filter(|it| it.lacks_secrets || inputs.placement.is_worker(&own))?;
+    let fetched = inputs.secrets.fetched_credentials(&merged.credentials_sha256);
+    let settings = &merged.parsed().settings;
     let is_needed = |service: &String| {
-        !fetched.contains_key(service)
-            && (service == INHERITED || document.lenient().0.assigns(&own, service))
+        !fetched.contains_key(service) && (service == INHERITED || settings.assigns(&own, service))
     };
-    document.credentials().keys().any(is_needed).then(|| statement.sha256())
+    merged.parsed().credentials.keys().any(is_needed).then(|| merged.credentials_sha256.clone())
 }
 
 async fn fetch(
@@ -154,7 +156,7 @@ mod tests {
     #[test]
     fn the_largest_credentials_fit_the_reply_and_small_ones_take_one_part() {
         let key = SecretKey::from_bytes(&[7; 32]).unwrap();
-        let largest = vec![b'"'; 2 * orama_protocol::statement::SECRET_LIMIT_BYTES];
+        let largest = vec![b'"'; 2 * orama_protocol::statement::ALL_SECRETS_LIMIT_BYTES];
         let sealed = seal_in_parts(&key.public_key(), &largest).unwrap();
         assert!(
             sealed.len() < CREDENTIALS.reply_limit_bytes && *open_parts(&key, &sealed).unwrap() == largest

@@ -21,7 +21,7 @@ use crate::services::{
 };
 use crate::shared::facts::Identity;
 use crate::shared::lifecycle::machine::Phase as BootPhase;
-use crate::shared::ports::{Exit, LaunchFailure, Launcher, Usage};
+use crate::shared::ports::{Exit, LaunchFailure, Launcher, TaskLaunch, Usage};
 use crate::shared::supervise::{INTENSITY, lock, supervise};
 
 const SOON: Duration = orama_testing::wait::LIMIT;
@@ -41,6 +41,7 @@ struct TestBox {
     usage: Mutex<Usage>,
     notify: std::sync::OnceLock<OwnedFd>,
     promise: std::sync::OnceLock<&'static str>,
+    is_first_start: std::sync::atomic::AtomicBool,
 }
 
 impl Child for Group {
@@ -67,6 +68,9 @@ impl Child for Group {
     }
     fn usage(&self) -> Usage {
         *lock(&self.walls.usage)
+    }
+    fn is_first_start(&self) -> bool {
+        self.walls.is_first_start.load(Ordering::Relaxed)
     }
     fn broken_promise(&self) -> Option<&str> {
         self.walls.promise.get().copied()
@@ -106,12 +110,24 @@ impl Launcher for Programs {
         let program = self.0.get(format!("{service}/{step}").as_str());
         program.map(|program| self.run(program, stdout, stderr)).transpose()
     }
+
+    fn task(
+        &self,
+        launch: &TaskLaunch,
+        stdout: OwnedFd,
+        stderr: OwnedFd,
+    ) -> Result<Box<dyn Child>, LaunchFailure> {
+        let command = &launch.task.command;
+        let arguments = Vec::from_iter(command.args.iter().map(ToString::to_string));
+        let words = command.program.to_str().into_iter().chain(arguments.iter().map(String::as_str));
+        self.run(&Vec::from_iter(words), stdout, stderr)
+    }
 }
 
 impl Programs {
     fn run(
         &self,
-        program: &[&'static str],
+        program: &[&str],
         stdout: OwnedFd,
         stderr: OwnedFd,
     ) -> Result<Box<dyn Child>, LaunchFailure> {
@@ -161,6 +177,7 @@ fn plan(name: &str, after: &[&str]) -> ServicePlan {
         uid: nix::unistd::getuid().as_raw(),
         limits: reasons::Limits { pids: Some(8), ..reasons::Limits::default() },
         readiness: ReadinessPlan::None,
+        site: None,
         liveness: None,
         seccomp: "audit".into(),
         backup: None,

@@ -3,7 +3,7 @@
 use std::fs;
 
 use orama_config::settings::Document;
-use orama_config::settings::declarations::{Declaration, data_folder, resolve};
+use orama_config::settings::declarations::{Declaration, resolve};
 use orama_config::statement::Authority;
 use orama_policy::{Policy, Sets};
 use orama_protocol::profiles::{ProfileChange, ReleaseProfile};
@@ -257,7 +257,10 @@ async fn the_data_of_a_profile_that_this_release_cannot_read_is_still_reported()
         node.hears_document(&document).await;
         assert!(node.refusal().await.contains("of_a_later_release"));
     }
-    assert_eq!(node.facts().profiles.policy("shop").unwrap().data_dir(), Some(&data_folder("shop")));
+    assert_eq!(
+        node.facts().profiles.policy("shop").unwrap().data_dir(),
+        Some(&orama_policy::data_folder("shop"))
+    );
     assert!(crate::serving::own_data(node.facts()).unwrap().contains_key("shop"));
     node.house.stop_all().await;
 }

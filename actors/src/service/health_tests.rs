@@ -138,3 +138,23 @@ async fn every_restart_has_its_cause_on_the_console_and_in_status_and_repeated_o
     assert_eq!(causes, ["killed by SIGKILL", "killed by SIGKILL", "killed by SIGKILL", "restart requested"]);
     house.stop_all().await;
 }
+
+#[actix::test]
+async fn a_first_start_is_not_killed_while_it_writes_its_data() {
+    let port = orama_testing::net::reserved_port();
+    let mut db = plan("db", &[]);
+    db.readiness = ReadinessPlan::Probe(ProbePlan::Tcp(Arc::new(move |_| format!("127.0.0.1:{port}"))));
+    db.rules.ready_within = Some(Duration::from_secs(2));
+    let house = house(vec![db], &[("db", SLEEP)]);
+    house.walls.is_first_start.store(true, Ordering::Relaxed);
+    house.start().await;
+    let loading = house.wait("db", |status| {
+        *lock(&house.walls.usage).disk_bytes.get_or_insert(0) += 4096;
+        status.uptime_seconds >= Some(4) || status.restarts > 0
+    });
+    assert_eq!(loading.await.restarts, 0);
+
+    let cause = house.wait("db", |status| status.restarts > 0).await.last_restart.unwrap().cause;
+    assert!(cause.starts_with("not ready 2 s after its last progress: cannot connect to"), "{cause}");
+    house.stop_all().await;
+}

@@ -18,9 +18,9 @@ use crate::shared::logs::Logs;
 use crate::shared::logs::output::{Output, pump};
 use crate::shared::ports::{Child, LaunchFailure, Launcher, TaskLaunch};
 
-/// The capacity of the request queue. Each service and each run of a task has at most one spawn pending. An image has
+/// The capacity of the request queue. Each service, its probe and each run of a task have at most one spawn pending. An image has
 /// about a dozen services, and the owner can declare 64 more.
-const QUEUE: usize = 128;
+const QUEUE: usize = 256;
 /// The interval at which changed quotas are applied and the file system is checked for damage.
 const TEND_EVERY: Duration = Duration::from_secs(5);
 
@@ -124,24 +124,42 @@ impl LaunchThread {
         child.ok_or_else(|| "the launcher has started nothing".into())
     }
 
+    /// Starts a task whose output goes to the caller alone.
+    pub(super) async fn spawn_probe(
+        &self,
+        task: &TaskLaunch,
+    ) -> Result<(Box<dyn Child>, pipe::Receiver), String> {
+        let started = self.start_process(&task.policy.name, Program::Task(Box::new(task.clone()))).await?;
+        started.ok_or_else(|| "the launcher has started nothing".into())
+    }
+
     async fn launch(
         &self,
         service: &str,
         program: Program,
         output: Arc<Output>,
     ) -> Result<Option<Box<dyn Child>>, String> {
+        let Some((child, reader)) = self.start_process(service, program).await? else { return Ok(None) };
+        if let Some(mask) = child.mask() {
+            output.mask(&self.logs, service, mask);
+        }
+        orama_runtime::spawn("service-output", pump(reader, self.logs.clone(), service.to_owned(), output));
+        Ok(Some(child))
+    }
+
+    /// Returns the child with the read end of its output.
+    async fn start_process(
+        &self,
+        service: &str,
+        program: Program,
+    ) -> Result<Option<(Box<dyn Child>, pipe::Receiver)>, String> {
         let (reader, writer) = pipe_pair().map_err(|error| format!("cannot create the log pipe: {error}"))?;
         let stderr = writer.try_clone().map_err(|error| format!("cannot create the log pipe: {error}"))?;
         let (answer, answered) = oneshot::channel();
         let order = Order { service: service.to_owned(), program, stdout: writer, stderr, answer };
         self.orders.try_send(order).map_err(|_| "the launch thread is not accepting requests".to_owned())?;
         let child = answered.await.map_err(|_| "the launch thread has exited".to_owned())?;
-        let Some(child) = child.map_err(|failure| failure.to_string())? else { return Ok(None) };
-        if let Some(mask) = child.mask() {
-            output.mask(&self.logs, service, mask);
-        }
-        orama_runtime::spawn("service-output", pump(reader, self.logs.clone(), service.to_owned(), output));
-        Ok(Some(child))
+        Ok(child.map_err(|failure| failure.to_string())?.map(|child| (child, reader)))
     }
 }
 

@@ -89,6 +89,10 @@ pub struct State {
     pub restart_cause: String,
     /// Why the service is not ready although it is `Running`.
     pub unready: Option<String>,
+    /// How the last probe of this start has failed.
+    pub(super) last_answer: Option<String>,
+    /// Whether progress has renewed the timeout of this start.
+    has_progressed: bool,
     /// Whether this run has been ready at least once.
     was_ready: bool,
     /// The zero-based index of the current prepare step.
@@ -117,6 +121,8 @@ impl Default for State {
             restarts: 0,
             restart_cause: String::new(),
             unready: None,
+            last_answer: None,
+            has_progressed: false,
             was_ready: false,
             step: 0,
             recent: Vec::new(),
@@ -148,6 +154,10 @@ pub enum Event {
     RunSucceeded,
     SpawnFailed(String),
     Ready,
+    /// A probe of the starting service has failed.
+    NotReadyYet(String),
+    /// The starting service has made progress, so its start timeout begins again.
+    Progressed,
     /// The service is not ready after its start timeout, and its profile says to keep waiting.
     Overdue(String),
     /// The readiness probe has been failing.
@@ -234,6 +244,14 @@ fn transition(rules: &Rules, next: &mut State, event: Event, now: Duration, jitt
         Event::Ready => match state.phase {
             Phase::Starting => next.ready(rules, now),
             Phase::Running => next.mark_ready(),
+            _ => Vec::new(),
+        },
+        Event::NotReadyYet(why) => match state.phase {
+            Phase::Starting => next.note_answer(why),
+            _ => Vec::new(),
+        },
+        Event::Progressed => match state.phase {
+            Phase::Starting => next.renew_timeout(rules),
             _ => Vec::new(),
         },
         Event::Overdue(why) => match state.phase {

@@ -115,6 +115,25 @@ fn a_service_that_ran_for_a_window_has_recovered() {
 }
 
 #[test]
+fn a_late_start_quotes_its_last_answer_and_progress_renews_its_time() {
+    let mut service = Service::new();
+    service.on(Event::Start);
+    let (first, _) = Service::timer(&service.on(Event::Spawned));
+    service.on(Event::NotReadyYet("refused".into()));
+    service.on(Event::NotReadyYet("answered 500".into()));
+    assert_eq!(service.state.reason, "not ready yet: answered 500");
+    let (renewed, limit) = Service::timer(&service.on(Event::Progressed));
+    assert_eq!((service.on(Event::Timer(first)), Some(limit)), (vec![], RULES.ready_within));
+    let (retry, _) = Service::timer(&service.on(Event::Timer(renewed)));
+    assert_eq!(service.state.restart_cause, "not ready 30 s after its last progress: answered 500");
+
+    service.on(Event::Timer(retry));
+    let (second, _) = Service::timer(&service.on(Event::Spawned));
+    service.on(Event::Timer(second));
+    assert_eq!(service.state.restart_cause, "not ready within 30 s");
+}
+
+#[test]
 fn not_ready_in_time_is_a_failed_start() {
     let mut service = Service::new();
     service.on(Event::Start);
@@ -262,6 +281,8 @@ fn any_event() -> impl Strategy<Value = Event> {
         Just(Event::Reload),
         Just(Event::SpawnFailed("no".into())),
         Just(Event::Ready),
+        Just(Event::NotReadyYet("refused".into())),
+        Just(Event::Progressed),
         Just(Event::Overdue("no leader".into())),
         Just(Event::Unready("no leader".into())),
         Just(Event::Unresponsive("mute".into())),

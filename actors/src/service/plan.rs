@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use orama_firewall::networks::{Side, instance_address};
-use orama_policy::{Job, Liveness, Mode, Policy, Probe, Readiness, Variables};
+use orama_policy::{Job, Liveness, Mode, Policy, Probe, Readiness, START_TIMEOUT, Variables};
 use orama_protocol::backup::Declared;
 
 use super::machine::Rules;
@@ -36,6 +36,8 @@ pub struct ServicePlan {
     /// The resource limits, used only to explain status. The kernel enforces them.
     pub limits: Limits,
     pub readiness: ReadinessPlan,
+    /// The request for `/` of a service with a public name. `site` decides when it counts.
+    pub site: Option<ProbePlan>,
     pub liveness: Option<LivenessPlan>,
     /// The seccomp mode: `audit` or `enforce`.
     pub seccomp: String,
@@ -56,6 +58,9 @@ pub enum ReadinessPlan {
 pub enum ProbePlan {
     Tcp(Address),
     Http(Address),
+    /// Each of these has a URL, and the public name that it sends as `Host`.
+    NamedHttp(Address, String),
+    Site(Address, String),
 }
 
 #[derive(Clone)]
@@ -71,6 +76,8 @@ impl ProbePlan {
         match self {
             Self::Tcp(address) => Target::Tcp(address(variables)),
             Self::Http(url) => Target::Http(url(variables)),
+            Self::NamedHttp(url, host) => Target::NamedHttp { url: url(variables), host: host.clone() },
+            Self::Site(url, host) => Target::Site { url: url(variables), host: host.clone() },
         }
     }
 }
@@ -81,7 +88,11 @@ impl ServicePlan {
     }
 
     pub(super) fn on_side(policy: &Arc<Policy>, side: Side) -> Self {
+        let site = plan_site(policy, side);
         let (readiness, ready_within) = match &policy.readiness {
+            Readiness::None if site.is_some() || policy.probe_task().is_some() => {
+                (ReadinessPlan::None, Some(START_TIMEOUT))
+            }
             Readiness::None => (ReadinessPlan::None, None),
             Readiness::Notify { timeout } => (ReadinessPlan::Notify, Some(*timeout)),
             Readiness::Probe { probe, timeout } if policy.start_waits => {
@@ -121,6 +132,7 @@ impl ServicePlan {
                 pids: policy.cgroup.pids,
             },
             readiness,
+            site,
             liveness,
             backup: policy.backup.as_ref().map(|backup| Declared {
                 format: backup.format.name().into(),
@@ -153,13 +165,19 @@ pub(super) fn variables_of(policy: &Policy, of_node: &Variables, side: Side) -> 
 }
 
 fn plan_probe(policy: &Arc<Policy>, probe: &Probe, side: Side) -> ProbePlan {
-    let policy = Arc::clone(policy);
-    match probe.clone() {
-        Probe::Tcp(template) => {
-            ProbePlan::Tcp(Arc::new(move |vars| policy.expand(&template, &variables_of(&policy, vars, side))))
-        }
-        Probe::Http(template) => ProbePlan::Http(Arc::new(move |vars| {
-            policy.expand(&template, &variables_of(&policy, vars, side))
-        })),
+    let (Probe::Tcp(template) | Probe::Http(template)) = probe.clone();
+    let owned = Arc::clone(policy);
+    let address: Address = Arc::new(move |vars| owned.expand(&template, &variables_of(&owned, vars, side)));
+    match (probe, policy.host_of(probe)) {
+        (Probe::Tcp(_), _) => ProbePlan::Tcp(address),
+        (Probe::Http(_), None) => ProbePlan::Http(address),
+        (Probe::Http(_), Some(host)) => ProbePlan::NamedHttp(address, host.into()),
     }
+}
+
+fn plan_site(policy: &Arc<Policy>, side: Side) -> Option<ProbePlan> {
+    let (host, port) = policy.probed_site()?;
+    let owned = Arc::clone(policy);
+    let url = move |vars: &Variables| format!("http://{}:{port}/", variables_of(&owned, vars, side).wg_ip);
+    Some(ProbePlan::Site(Arc::new(url), host.into()))
 }

@@ -6,6 +6,7 @@
 mod backup;
 mod division;
 mod filesystem;
+mod first_starts;
 mod limits;
 mod network;
 mod task;
@@ -24,6 +25,7 @@ use orama_protocol::alarms::AlarmPrefix;
 use orama_runtime::Task;
 use orama_sandbox::{Outcome, Preparation, Prepared, Running, Step, Watcher};
 
+use self::first_starts::{FirstStart, FirstStarts};
 use self::limits::Limits;
 use super::programs::{is_empty, note_exports};
 use super::quota::Account;
@@ -71,6 +73,7 @@ pub struct SandboxLauncher {
     watcher: Watcher,
     limits: Mutex<Limits>,
     networks: network::Namespaces,
+    first_starts: FirstStarts,
     /// The prepare step that each service last began. The next launch finishes it if it has succeeded.
     steps: Mutex<BTreeMap<String, (Step, Success)>>,
     /// The data volume's mount point. The agent's folder there records which services have joined their
@@ -96,6 +99,7 @@ impl SandboxLauncher {
             watcher,
             limits,
             networks: Default::default(),
+            first_starts: FirstStarts::default(),
             steps: Mutex::default(),
             volume_root,
             has_own_kernel: true,
@@ -124,6 +128,7 @@ impl SandboxLauncher {
             return Err(LaunchFailure("it writes to the volume, which is not open".into()));
         }
         self.finish_step(service)?;
+        self.first_starts.note(policy);
         note_exports(&self.inputs.decisions, &self.volume_root, policy, || {
             // Data that was set aside may come back.
             let copies = orama_sandbox::DataCopies::of(policy.filesystem.writable.clone());
@@ -219,6 +224,7 @@ impl SandboxLauncher {
             account,
             kernel_lacks,
             joins,
+            first_start: None,
             step: None,
             _task: None,
             success: Success::default(),
@@ -258,7 +264,9 @@ impl Launcher for SandboxLauncher {
         let (policy, ready) = self.ready(service)?;
         hand_over_pipes([&stdout, &stderr], &policy)?;
         let running = ready.prepared.spawn(stdout, stderr).map_err(|error| chain(&error))?;
-        Ok(self.watched(&policy, ready, running))
+        let mut child = self.watched(&policy, ready, running);
+        child.first_start = self.first_starts.of(service);
+        Ok(child)
     }
 
     fn prepare(
@@ -335,6 +343,7 @@ struct Confined {
     account: Option<Account>,
     kernel_lacks: Option<String>,
     joins: Option<Seat>,
+    first_start: Option<FirstStart>,
     /// The prepare step that this process runs, if it is not the service.
     step: Option<Step>,
     _task: Option<task::Transient>,
@@ -398,7 +407,14 @@ impl Child for Confined {
         self.kernel_lacks.as_deref()
     }
 
+    fn is_first_start(&self) -> bool {
+        self.first_start.is_some()
+    }
+
     fn became_ready(&self) {
+        if let Some(first_start) = &self.first_start {
+            first_start.finish();
+        }
         if let Some(Err(error)) = self.joins.as_ref().map(Seat::set_joined) {
             tracing::error!("{}", crate::describe(&error));
         }

@@ -43,6 +43,7 @@ pub(super) struct Inputs {
     node: LocalNode,
     intentions: NodeIntentions,
     profiles: ServiceProfiles,
+    placement: ServicePlacement,
     copies: LocalCopies,
     images: LocalImages,
     states: ServiceStates,
@@ -50,8 +51,8 @@ pub(super) struct Inputs {
 
 impl From<&Facts> for Inputs {
     fn from(facts: &Facts) -> Self {
-        let Facts { node, intentions, profiles, copies, images, states, .. } = facts.clone();
-        Self { node, intentions, profiles, copies, images, states }
+        let Facts { node, intentions, profiles, placement, copies, images, states, .. } = facts.clone();
+        Self { node, intentions, profiles, placement, copies, images, states }
     }
 }
 
@@ -117,6 +118,9 @@ fn plan(inputs: &Inputs, service: &str, task: &str, image: Option<&str>) -> Resu
     if phase != Phase::Running || inputs.intentions.is_going_down() {
         return Err("the node is starting or stopping".into());
     }
+    if inputs.placement.is_standby(service) {
+        return Err("the service has no instance there".into());
+    }
     if !inputs.copies.may_run(service) {
         return Err(inputs.copies.hold(service).unwrap_or_else(|| "the service is not placed there".into()));
     }
@@ -164,6 +168,7 @@ fn plan(inputs: &Inputs, service: &str, task: &str, image: Option<&str>) -> Resu
         due_at: None,
         credentials: active.credentials,
         is_first,
+        probed: None,
     })
 }
 
@@ -316,7 +321,8 @@ fn placement(
         return None;
     }
     match placement.holder(name) {
-        _ if placement.runs_here(name) => Some(Placement::Here),
+        // A standby runs no task. Its report keeps the schedule going while an instance moves, and gets it the verdicts.
+        _ if placement.runs_here(name) || placement.is_standby(name) => Some(Placement::Here),
         _ if nodes.iter().any(|(node_id, _)| placement.runs_on(node_id, name)) => None,
         Some(home) if nodes.iter().all(|(node_id, _)| *node_id != home.node_id) => Some(Placement::Lost),
         Some(_) | None => Some(Placement::Off),

@@ -15,7 +15,7 @@ const UNREADY_AFTER: Duration = Duration::from_secs(10);
 /// A service that may only be slow gets this many times the failures that its profile allows.
 const SLOW_FACTOR: u32 = 8;
 /// A service counts as busy if it has used more than 1/`BUSY_PARTS` of a core since the last probe.
-const BUSY_PARTS: u32 = 500;
+pub const BUSY_PARTS: u32 = 500;
 
 #[derive(Default)]
 pub struct Readiness {

@@ -1,4 +1,4 @@
-//! What a service actor monitors while its child runs: readiness, the notify socket, liveness, the exit, and
+//! What a service actor monitors while its child runs, besides readiness: the notify socket, liveness, the exit, and
 //! resource limits. Each monitor is a future in the actor's context, so it is cancelled when the actor stops.
 
 use std::collections::BTreeSet;
@@ -11,91 +11,17 @@ use nix::sys::signal::Signal;
 
 use super::machine::{Event, Phase};
 use super::notify::{Ear, Said};
-use super::probe::{ProbeError, Target};
+use super::probe::ProbeError;
 use super::reasons::{self, Ending, Limits, Wall};
-use super::verdict::{Failure, Liveness, READY_TIMEOUT, Readiness};
-use super::{MachineEvent, PROBE_EVERY, PUBLISHER, ReadinessPlan, Run, ServiceActor, ServicePlan, probe};
+use super::verdict::{Failure, Liveness};
+use super::{PUBLISHER, Run, ServiceActor, probe};
 use crate::shared::ports::Exit;
 use crate::shared::run::wait_for_exit;
 
-/// Returns the pause after a failed start-up probe that took this long. Slow probes get longer pauses, so
-/// that on a slow machine they do not take much CPU from the starting service.
-fn pause_after(probe: Duration) -> Duration {
-    (20 * probe).clamp(PROBE_EVERY, 10 * PROBE_EVERY)
-}
-
 impl ServiceActor {
     /// Masks the service's secrets in its status text, or in a probe's error, which may quote its response.
-    fn masked(&self, text: &str) -> String {
+    pub(super) fn masked(&self, text: &str) -> String {
         self.launch.logs().masked(&self.plan.name, text)
-    }
-
-    fn readiness_target(&self) -> Option<Target> {
-        self.readiness_target_of(&self.plan)
-    }
-
-    pub(super) fn readiness_target_of(&self, plan: &ServicePlan) -> Option<Target> {
-        match &plan.readiness {
-            ReadinessPlan::None | ReadinessPlan::Notify => None,
-            ReadinessPlan::Probe(plan) | ReadinessPlan::Wait(plan, _) => {
-                self.inputs.node.variables().map(|variables| plan.resolve(&variables))
-            }
-        }
-    }
-
-    pub(super) fn await_ready(&mut self, context: &mut Context<Self>) {
-        let overdue = match &self.plan.readiness {
-            // The service reports readiness on its notify socket, which `read_notifications` reads.
-            ReadinessPlan::Notify => return,
-            ReadinessPlan::Wait(_, overdue) => *overdue,
-            ReadinessPlan::None | ReadinessPlan::Probe(_) => Duration::MAX,
-        };
-        let Some(target) = self.readiness_target() else {
-            context.notify(MachineEvent(Event::Ready));
-            return;
-        };
-        let waiting = async move {
-            let began = orama_runtime::now();
-            loop {
-                let asked = orama_runtime::now();
-                match probe::check(&target, READY_TIMEOUT).await {
-                    Ok(()) => return Ok(()),
-                    Err(error) if orama_runtime::elapsed(began) >= overdue => return Err(error),
-                    Err(_) => tokio::time::sleep(pause_after(orama_runtime::elapsed(asked))).await,
-                }
-            }
-        };
-        let applied = waiting.into_actor(self).map(|result: Result<(), ProbeError>, actor, context| {
-            actor.readiness_probe = None;
-            let event = match result {
-                Ok(()) => Event::Ready,
-                Err(error) => Event::Overdue(actor.masked(&error.to_string())),
-            };
-            actor.apply(event, context);
-        });
-        self.readiness_probe = Some(context.spawn(applied));
-    }
-
-    /// Runs one readiness probe and schedules the next, for as long as the service runs.
-    pub(super) fn watch_readiness(&mut self, mut readiness: Readiness, context: &mut Context<Self>) {
-        let Some(target) = self.readiness_target() else { return };
-        let pause = readiness.pause(self.state.unready.is_some());
-        let probed = async move {
-            tokio::time::sleep(pause).await;
-            probe::check(&target, READY_TIMEOUT).await
-        };
-        let applied = probed.into_actor(self).map(move |result, actor, context| {
-            let is_lost = readiness.is_lost(result.is_ok(), orama_runtime::elapsed(actor.started));
-            match result {
-                Ok(()) if actor.state.unready.is_some() => actor.apply(Event::Ready, context),
-                Err(error) if is_lost => {
-                    actor.apply(Event::Unready(actor.masked(&error.to_string())), context)
-                }
-                Ok(()) | Err(_) => {}
-            }
-            actor.watch_readiness(readiness, context);
-        });
-        self.readiness_probe = Some(context.spawn(applied));
     }
 
     /// Starts reading the service's notify socket. That of a prepare step is ignored.

@@ -11,12 +11,29 @@ use super::PUBLISHER;
 use super::order::{self, Node};
 use super::table::{Entry, Table};
 use crate::service::{StopInTime, stop_unsupervised};
-use crate::shared::facts::{Draining, NodeIntentions, ServiceProfiles, ServiceStates};
+use crate::shared::facts::{Draining, NodeIntentions, ServicePlacement, ServiceProfiles, ServiceStates};
 use crate::shared::supervise::unless_gone;
 
 /// Gateways notice within a second or two that a node drains. The rest of this time is for open requests.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
 const CHECK_CANCELLED_EVERY: Duration = Duration::from_millis(100);
+/// How long a node that is going down waits for other nodes to take over its instances.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(60);
+
+/// Waits until the scheduler has moved each instance that another node can take over. It does so while the node is
+/// going down.
+pub(super) async fn hand_over(placement: &ServicePlacement, is_cancelled: impl Fn() -> bool) {
+    let began = orama_runtime::now();
+    while let Some((service, _)) = placement.allocations().into_iter().find(|(_, it)| it.can_hand_over)
+        && !is_cancelled()
+    {
+        if orama_runtime::elapsed(began) >= HAND_OVER_LIMIT {
+            tracing::warn!(service, "stopping the instance, although its replacement is not ready");
+            return;
+        }
+        tokio::time::sleep(CHECK_CANCELLED_EVERY).await;
+    }
+}
 
 /// Gives visitors time to finish, if a service with a public name runs here. Many programs exit at their stop
 /// signal without waiting for requests, and most of these come through other nodes' gateways.

@@ -136,7 +136,7 @@ fn steps(service: &str, keep: &Holder, view: &View) -> String {
     }
     let others = assignment.named.iter().filter(|node_id| *node_id != keep).take(NAMED_NODES);
     steps.extend(others.map(|node_id| match assignment.is_pinned {
-        true => format!("`orama config apply` without its `run` for {node_id}"),
+        true => format!("`orama config unset services.{service}.run --node {node_id}`"),
         false => format!("`orama service disable {service} --node {node_id}`"),
     }));
     steps.join(", then ")

@@ -9,7 +9,7 @@ use orama_policy::State;
 use super::Inputs;
 use crate::shared::facts::origin::{Origin, Standing};
 use crate::shared::facts::placement::{Assignment, Holder};
-use crate::shared::facts::{Departure, LocalNode, NodeFacts, ServiceProfiles};
+use crate::shared::facts::{Departure, ServiceProfiles};
 
 /// How many control-plane nodes are asked. A cluster has as many voters.
 const WITNESSES: usize = orama_protocol::peers::VOTERS;
@@ -58,16 +58,11 @@ pub(super) fn bound_services(profiles: &ServiceProfiles) -> Vec<String> {
     profiles.in_use().into_keys().filter(|service| !profiles.data_of(service).is_empty()).collect()
 }
 
-/// A cluster's first node is alone until its first list, which comes only after its enrollment has waited for services.
-pub(super) fn knows_members(node: &LocalNode, now: &NodeFacts) -> bool {
-    now.listed || (node.enrolled_now() && now.identity.as_ref().is_some_and(|own| own.first == Some(true)))
-}
-
 impl View {
     /// Returns `None` until the node has loaded its settings and knows the members.
     pub fn of(inputs: &Inputs) -> Option<Self> {
         let node = inputs.node.get();
-        let knows_members = knows_members(&inputs.node, &node);
+        let knows_members = inputs.node.knows_members(&node);
         let own_id = node.identity.filter(|_| node.volume_ready && knows_members)?.node_id;
         let nodes = inputs.placement.nodes_in_order();
         let holder = |node_id: &String| {

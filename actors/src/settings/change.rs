@@ -21,9 +21,11 @@ pub type Runs = BTreeMap<Trial, Run>;
 
 #[derive(Clone)]
 pub struct Change {
-    /// The sequence number of the settings that ask for this change.
+    /// The sequence number of the settings that ask for this change, plus that of the service's record.
     pub(crate) sequence: u64,
     pub(crate) kind: Kind,
+    /// Whether it rolls a version back or withdraws one, which visitors must not be able to prevent.
+    pub(crate) is_rollback: bool,
 }
 
 #[derive(Clone)]
@@ -44,8 +46,11 @@ pub(crate) struct Stored {
     /// The settings of the last profile that passed its trial.
     pub(super) confirmed: Service,
     /// The sequence number of the settings whose trial failed, and the reason. Newer settings are tried
-    /// again.
+    /// again, unless they have the same `attempt`.
     pub(super) reverted: Option<(u64, String)>,
+    /// A hash of the version, profile and credentials that failed, if that trial was one of a new image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) attempt: Option<orama_release::Hash>,
     /// The credentials in use. They let a worker start the service while the control plane is down.
     #[serde(skip_serializing_if = "Values::is_empty")]
     pub(super) credentials: Values,

@@ -137,7 +137,7 @@ impl Keeper {
         let for_partition = self.kept.for_next_boot(&self.running, self.next.clone(), settings);
         let kind = Kind::Network { old: self.running.clone(), new, is_retry: self.next.is_some() };
         let report = NetworkReport { for_volume: self.kept.clone(), for_partition, in_use };
-        (report, needs_trial.then_some(Change { sequence, kind }))
+        (report, needs_trial.then_some(Change { sequence, kind, is_rollback: false }))
     }
 
     fn compare(&mut self, sequence: u64, wanted: &UplinkConfig, problems: &mut Vec<String>) -> NetworkChange {

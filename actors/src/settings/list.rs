@@ -32,13 +32,15 @@ impl Machine {
         self.profiles.retain(|profile| !(profile.has_left() && has_ended(profile.name())));
         let has_shrunk = self.profiles.len() < count;
         // Verifying a signature is too slow to repeat it for the same settings.
-        let is_due =
-            std::mem::replace(&mut self.listed_for, latest.sequence) != latest.sequence || has_shrunk;
+        let revisions = (latest.sequence, latest.records.clone());
+        let is_due = self.listed_for != revisions || has_shrunk;
+        self.listed_for = revisions;
         let Some(wanted) = latest.declarations.as_ref().filter(|_| is_due) else { return has_shrunk };
 
         let before = self.origins();
         for profile in self.profiles.iter_mut().filter(|profile| profile.origin.is_declared()) {
-            if wanted.get(profile.name()).is_none_or(|it| it.profile != profile.declared_text) {
+            let is_gone = wanted.get(profile.name()).is_none_or(|it| it.profile != profile.declared_text);
+            if is_gone && !latest.awaited.contains(profile.name()) {
                 profile.leave();
             }
         }

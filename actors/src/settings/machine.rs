@@ -24,8 +24,8 @@ pub(super) struct Machine {
     pub keeper: Option<Keeper>,
     /// The node's list of services, the release's first.
     pub profiles: Vec<Profile>,
-    /// The sequence number of the settings whose declarations the list follows.
-    pub listed_for: u64,
+    /// The sequence numbers of the settings and of the records whose declarations the list follows.
+    pub listed_for: (u64, BTreeMap<String, u64>),
     /// The declared services that are not on the list, each with the reason.
     pub unlisted: BTreeMap<String, String>,
 }

@@ -92,7 +92,8 @@ impl Placer {
         };
         Placement {
             revision: latest.sequence,
-            images: latest.deployed.clone(),
+            images: latest.deployed_images(),
+            awaits_record: !latest.awaited.is_empty(),
             control_plane: self.pinned.iter().filter(|(_, why)| why.is_none()).map(place).collect(),
             workers,
             assigned: named.iter().map(assign).collect(),
@@ -141,14 +142,15 @@ impl Placer {
             settings.assigns(&node_id, &it.name) && !runs_on_worker(settings, &node_id, it)
         };
         let refused = self.policies.iter().filter(|_| is_worker).find(is_refused).map(|policy| {
-            let next = "promote the node, or change [services] with `orama config apply`";
+            let next = "promote the node, or take the service off it with `orama service disable`";
             format!("cannot run {} on a worker: it uses a secret of the control plane; {next}", policy.name)
         });
         let own = settings.clone().for_node(&node_id, Default::default()).services.0;
         // An unknown service may be turned off, so that the owner can do so before the release that adds it.
         let unknown = own.iter().find(|(name, it)| !self.pinned.contains_key(*name) && it.run != Some(false));
         let unknown = unknown.map(|(name, _)| {
-            let next = "change [services] with `orama config apply`, or install the release that has it";
+            let next =
+                "remove it from [services] with `orama config unset`, or install the release that has it";
             format!("the settings name {name}, which is no service of this node; {next}")
         });
         inputs.alarms.raise_or_clear(AlarmName::SERVICES, refused.or(unknown));

@@ -4,6 +4,7 @@
 //! credentials from the settings and the key of the disk's stamps.
 
 mod alarms;
+pub(crate) mod allocations;
 mod clock;
 pub(crate) mod copies;
 mod decisions;
@@ -54,7 +55,7 @@ pub use self::machines::{GATEWAY, Machines, REGISTRY};
 pub use self::membership::ClusterMembership;
 pub use self::node::LocalNode;
 pub use self::profiles::Profiles;
-pub(crate) use self::profiles::{Active, Listed};
+pub(crate) use self::profiles::{Active, Failing, Listed};
 pub(crate) use self::publisher::claim_publisher;
 pub use self::secrets::Secrets;
 pub use self::secrets::messages::SecretsError;

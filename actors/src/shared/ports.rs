@@ -123,6 +123,8 @@ pub struct TaskLaunch {
     pub(crate) credentials: orama_config::settings::credentials::Values,
     /// Whether the service has no version yet, and so cannot start meanwhile.
     pub(crate) is_first: bool,
+    /// The process that this run probes. The run gets its network and its temporary folders.
+    pub(crate) probed: Option<Arc<dyn Child>>,
 }
 
 /// Runs the programs of a profile's `[backup]` table, with their messages going to `log`. Any thread may call it.
@@ -179,6 +181,10 @@ pub trait Child: Send + Sync {
     }
     /// Returns whether the OOM killer has killed one of its processes although it never reached its own limit.
     fn was_killed_for_the_node(&self) -> bool {
+        false
+    }
+    /// Returns whether the service began with empty volumes in this boot, and had not been ready since.
+    fn is_first_start(&self) -> bool {
         false
     }
     /// Called when the service becomes ready for the first time in this run. It may block.

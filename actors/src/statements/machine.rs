@@ -1,7 +1,7 @@
 //! Decides how a statement changes the ledger. The functions return what to store, and have no side effects.
 
 use orama_config::statement::{Authority, Refusal, Taken};
-use orama_protocol::statement::{NodeStatements, OwnerStatement, StatementHead};
+use orama_protocol::statement::{NodeStatements, OwnerStatement, StatementHead, record_name};
 
 use crate::shared::facts::ledger::Ledger;
 use crate::shared::facts::ledger::store::Stored;
@@ -58,13 +58,19 @@ pub(super) fn report(ledger: &Ledger, authority: &Authority, full: bool) -> Node
         cluster: authority.cluster().or(pinned).map(str::to_owned),
         owner: authority.wallet().map(|wallet| wallet.to_string()),
         held: ledger.held.iter().map(head).collect(),
-        statements: ledger.held.values().filter(|_| full).cloned().collect(),
+        statements: ledger
+            .held
+            .values()
+            .filter(|it| full && record_name(&it.kind).is_none())
+            .cloned()
+            .collect(),
+        reads_records: true,
         ..NodeStatements::default()
     }
 }
 
 /// Whether the held statement of this kind came without its secret, and this node has been promoted since.
-fn misses_secret(ledger: &Ledger, kind: &str) -> bool {
+pub(super) fn misses_secret(ledger: &Ledger, kind: &str) -> bool {
     !ledger.is_worker && ledger.held.get(kind).is_some_and(lacks_secret)
 }
 

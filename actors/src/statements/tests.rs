@@ -144,13 +144,13 @@ async fn a_worker_holds_statements_without_secrets_until_it_is_promoted() {
         |node: &Statements| node.statement(Finalize::KIND).unwrap().secret.map(|it| it.expose().to_owned());
     let (demoted, worker) = (boot(first.path()), boot(second.path()));
     demoted.accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
-    let whole = for_peers(first.path()).unwrap();
+    let whole = for_peers(first.path(), None).unwrap();
     worker.take_secrets(Publisher::for_test(), false);
     worker.accept_from_peer(parsed(&whole)).await;
     assert_eq!((held(&worker), secret(&boot(second.path()))), (Some((1, false)), None));
 
     let control_plane = boot(third.path());
-    control_plane.accept_from_peer(parsed(&for_peers(second.path()).unwrap())).await;
+    control_plane.accept_from_peer(parsed(&for_peers(second.path(), None).unwrap())).await;
     assert_eq!(held(&control_plane), None, "a worker cannot make it miss the secret");
 
     worker.mark_done::<Finalize>(1).await.unwrap();
@@ -163,10 +163,27 @@ async fn a_worker_holds_statements_without_secrets_until_it_is_promoted() {
 }
 
 #[actix::test]
+async fn a_peer_passes_on_the_records_that_the_caller_lacks() {
+    let (first, second) = (volume("secret"), volume("secret"));
+    let mut record = signed(CLUSTER, 1, "1.0", Some("hunter2"));
+    record.kind = "application.shop-2".into();
+    record.signatures = vec![owner().sign(&record.text()).to_string()];
+    boot(first.path()).accept(record.clone()).await.unwrap();
+    let node = boot(second.path());
+    let offered = |digests: Option<&str>| parsed(&for_peers(first.path(), digests).unwrap());
+    let own_digests = || super::digests::of(node.ledger().held.values());
+    assert!(offered(None).is_empty(), "release 0.6 asks without digests");
+
+    node.accept_from_peer(offered(Some(&own_digests()))).await;
+    assert_eq!(node.statement(&record.kind).unwrap().secret.unwrap().expose(), "hunter2");
+    assert!(offered(Some(&own_digests())).is_empty());
+}
+
+#[actix::test]
 async fn a_peer_passes_on_what_the_owner_signed_and_its_secret_only_to_the_cluster() {
     let (first, second, stranger) = (volume("secret"), volume("secret"), volume("other"));
     boot(first.path()).accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
-    let answer = for_peers(first.path()).unwrap();
+    let answer = for_peers(first.path(), None).unwrap();
     assert!(!String::from_utf8_lossy(&answer).contains("hunter2"));
 
     let wallet = Some(owner().public_key().address());
@@ -195,7 +212,7 @@ async fn a_node_that_is_behind_a_rotation_seals_no_secret_with_the_replaced_one(
     node.accept(rotation).await.unwrap();
     node.accept(signed(CLUSTER, 1, "1.0", Some("hunter2"))).await.unwrap();
     let reader = boot(demoted.path());
-    reader.accept_from_peer(parsed(&for_peers(behind.path()).unwrap())).await;
+    reader.accept_from_peer(parsed(&for_peers(behind.path(), None).unwrap())).await;
     assert_eq!((reader.statement("rotation").is_some(), held(&reader)), (true, None));
 }
 

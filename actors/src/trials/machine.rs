@@ -5,7 +5,7 @@
 //! Waiting ─ network ─► Baseline ─► Connecting ─ the same peers answer ─► confirmed
 //!    │                    └─► alone    └─ they do not ─► Connecting, on the old network ─► reverted
 //!    └─ profile ─► Soaking ─ healthy for long enough ─► confirmed
-//!                     └─ a crash, a blocked call, not ready in time ─► reverted
+//!                     └─ a crash, a blocked call, failing requests, not ready in time ─► reverted
 //! ```
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use orama_protocol::trials::{PeerState, Turn};
 use super::turn::{Decision, PAUSES, Stage, Survey, TurnMachine};
 use crate::service::time_to_stop;
 use crate::settings::{Change, Kind, Outcome};
-use crate::shared::facts::Active;
+use crate::shared::facts::{Active, Failing};
 
 /// How many trial limits a service gets to become ready if its profile sets no bound on that.
 const WAITING_LIMITS: u32 = 5;
@@ -32,6 +32,8 @@ const PROVEN_SHARE: u32 = 6;
 /// A new version under the same profile is watched for this share of the trial limit. Its rights stay the same, so there
 /// is no refused call to wait for.
 const VERSION_SHARE: u32 = 12;
+/// Once a request has failed, the service is watched this much longer, so that a gateway can see whether that lasts.
+const DOUBT: Duration = Duration::from_secs(10);
 
 /// The size of the largest ping that each mesh member answered, or 0 if it answered none.
 type Echoes = BTreeMap<Ipv4Addr, u32>;
@@ -40,9 +42,17 @@ pub(super) enum Event {
     Polled(Survey),
     /// The result of pinging the peers, or `None` if the uplink has no address.
     Pinged(Option<Echoes>),
-    /// The service's status, or `None` unless the node is running, and the first system call that the sandbox
-    /// blocked in this run.
-    Checked(Option<Box<ServiceStatus>>, Option<String>),
+    Checked(Box<Checked>),
+}
+
+/// The state of the service that is on trial.
+#[derive(Default)]
+pub(super) struct Checked {
+    /// It is `None` unless the node is running.
+    pub status: Option<ServiceStatus>,
+    /// The first system call that the sandbox blocked in this run.
+    pub blocked: Option<String>,
+    pub failing: Failing,
 }
 
 /// What the actor must do. The last action of each step either produces the next event or is `End`.
@@ -76,6 +86,8 @@ enum State {
         soak: Duration,
         deadline: Instant,
         healthy_since: Option<Instant>,
+        /// Requests that began to fail before this were not the new process's.
+        last_unready: Instant,
     },
 }
 
@@ -88,7 +100,11 @@ pub(super) struct Machine {
 impl Machine {
     pub fn start(change: Change, limit: Duration) -> (Self, Vec<Action>) {
         let is_retry = matches!(change.kind, Kind::Network { is_retry: true, .. });
-        let state = State::Waiting(TurnMachine::new(change.trial(), change.sequence, limit));
+        let mut turn = TurnMachine::new(change.trial(), change.sequence, limit);
+        if let Kind::Profile { old, new, .. } = &change.kind {
+            turn = turn.deployed(new.root.is_deployed()).between(old, new);
+        }
+        let state = State::Waiting(turn);
         let poll = Action::Poll(if is_retry { limit } else { Duration::ZERO }, Stage::Queued);
         (Self { change, limit, state }, vec![poll])
     }
@@ -112,7 +128,7 @@ impl Machine {
         match event {
             Event::Polled(survey) => self.polled(&survey, now),
             Event::Pinged(echoes) => self.pinged(echoes, now),
-            Event::Checked(status, blocked) => self.checked(status.map(|status| *status), blocked, now),
+            Event::Checked(checked) => self.checked(*checked, now),
         }
     }
 
@@ -127,6 +143,7 @@ impl Machine {
             }
             (Decision::Advance(stage), _) => vec![Action::Poll(Duration::ZERO, stage)],
             (Decision::Stop(node), _) => vec![Action::End(Outcome::Stopped(node))],
+            (Decision::Adopt, _) => vec![Action::Begin, Action::Apply, Action::End(Outcome::Confirmed)],
             // The pause lets the gateway's reply reach the operator before the network changes.
             (Decision::Begin, Kind::Network { .. }) => {
                 self.state = State::Baseline;
@@ -136,7 +153,8 @@ impl Machine {
                 let (before, soak) = (&survey.services[&new.policy.name], self.soak(survey, [old, new]));
                 let deadline = now + time_to_stop(&old.policy) + self.time_to_start(new) + soak;
                 let (pid, restarts) = (before.pid, before.restarts);
-                self.state = State::Soaking { pid, restarts, soak, deadline, healthy_since: None };
+                self.state =
+                    State::Soaking { pid, restarts, soak, deadline, healthy_since: None, last_unready: now };
                 vec![Action::Begin, Action::Apply, Action::Check(pause)]
             }
         }
@@ -151,7 +169,7 @@ impl Machine {
             let is_same = profile.revision == new.revision && profile.mode == new.mode();
             *healthy
                 && is_same
-                && (profile.sequence, profile.change) == (self.change.sequence, ProfileChange::Done)
+                && (profile.revision_sum(), profile.change) == (self.change.sequence, ProfileChange::Done)
         };
         let peers = survey.peers.iter().flat_map(BTreeMap::values).flatten();
         let witnesses =
@@ -199,13 +217,9 @@ impl Machine {
         vec![Action::Apply, Action::Ping(Duration::ZERO)]
     }
 
-    fn checked(
-        &mut self,
-        status: Option<ServiceStatus>,
-        blocked: Option<String>,
-        now: Instant,
-    ) -> Vec<Action> {
-        let State::Soaking { pid, restarts, soak, deadline, healthy_since } = &mut self.state else {
+    fn checked(&mut self, Checked { status, blocked, failing }: Checked, now: Instant) -> Vec<Action> {
+        let State::Soaking { pid, restarts, soak, deadline, healthy_since, last_unready } = &mut self.state
+        else {
             return vec![];
         };
         let Some(status) = status.filter(|status| status.state != ServiceState::Stopped) else {
@@ -220,13 +234,21 @@ impl Machine {
         let is_new =
             if is_job { status.healthy && status.pid.is_none() || healthy_since.is_some() } else { is_new };
         *healthy_since = (is_new && status.healthy).then(|| healthy_since.unwrap_or(now));
+        if healthy_since.is_none() {
+            *last_unready = now;
+        }
+        let counts =
+            |began: &Instant| !self.change.is_rollback && healthy_since.is_some() && began >= last_unready;
+        let lasting = failing.lasting.filter(|(began, _)| counts(began)).map(|(_, why)| why);
+        let cause = crash.map(|crash| crash.cause).or(lasting);
+        let soak = *soak + failing.latest.filter(counts).map_or(Duration::ZERO, |_| DOUBT);
         // The programs of an image try calls and do without them, as they must under Docker.
         let is_deployed = matches!(&self.change.kind, Kind::Profile { new, .. } if new.root.is_deployed()
             && new.policy.seccomp.default_action != orama_policy::Action::Kill);
-        let why = match (crash, blocked.filter(|_| is_new && !is_deployed), *healthy_since) {
-            (Some(crash), _, _) => crash.cause,
+        let why = match (cause, blocked.filter(|_| is_new && !is_deployed), *healthy_since) {
+            (Some(cause), _, _) => cause,
             (None, Some(call), _) => one_line(&format!("refused system call {call}")),
-            (None, None, Some(since)) if now - since >= *soak => {
+            (None, None, Some(since)) if now - since >= soak => {
                 return vec![Action::End(Outcome::Confirmed)];
             }
             (None, None, None) if now >= *deadline => {

@@ -11,8 +11,9 @@ use orama_protocol::trials::PeerState;
 use proptest::prelude::*;
 use serde_json::json;
 
-use super::turn::{Decision, Peer, TurnMachine, needed_by_quorum};
+use super::turn::{Decision, Peer, Stage, TurnMachine, needed_by_quorum};
 use super::*;
+use crate::shared::facts::Failing;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -38,6 +39,18 @@ fn peer(network: NetworkChange, change: ProfileChange, healthy: bool) -> Option<
     Some(Peer { network: Some(Progress { sequence: 7, network }), services })
 }
 
+fn active() -> Active {
+    let text = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\nseccomp.mode = 'enforce'\nseccomp.sets = ['base']";
+    Active::unrevised(Arc::new(Policy::parse("app.toml", text, &Sets::builtin()).unwrap()))
+}
+
+/// Returns the reply of an idle peer, with this done to what it says of `app`.
+fn idle_but(edit: impl FnOnce(&mut ProfileInUse)) -> Option<Peer> {
+    let mut peer = idle()?;
+    edit(&mut peer.services.get_mut("app")?.profile);
+    Some(peer)
+}
+
 fn idle() -> Option<Peer> {
     peer(Done, ProfileChange::Done, true)
 }
@@ -51,6 +64,8 @@ fn survey(own: u8, others: &[Option<Peer>]) -> Survey {
         own: node(own),
         groups: [("app".into(), peers.keys().copied().collect())].into(),
         sites: [].into(),
+        is_standby: false,
+        placed: peers.keys().copied().collect(),
         peers: Some(peers),
         phase: Phase::Running,
         trials: vec![],
@@ -67,7 +82,7 @@ fn turn(trial: Trial, mut survey: impl FnMut(Duration) -> Survey) -> Option<(u64
         match machine.step(&survey(waited), start + waited) {
             Decision::Wait(_, pause) => waited += pause.max(LIMIT / 3),
             Decision::Advance(_) => {}
-            Decision::Begin => return Some((waited.as_secs() / LIMIT.as_secs(), None)),
+            Decision::Begin | Decision::Adopt => return Some((waited.as_secs() / LIMIT.as_secs(), None)),
             Decision::Stop(node) => return Some((waited.as_secs() / LIMIT.as_secs(), Some(node))),
         }
     }
@@ -121,6 +136,76 @@ fn a_node_that_its_trial_cuts_off_is_waited_for() {
         |waited: Duration| [idle(), idle(), idle(), replies[(waited.as_secs() / 60) as usize].clone()];
     assert_eq!(turn(app(), |waited| survey(2, &others(waited))), Some((2, None)));
     assert_eq!(turn(Trial::Network, |waited| survey(2, &others(waited))), Some((2, Some(node(5)))));
+}
+
+#[test]
+fn a_deployment_skips_a_dead_node_soon_unless_that_was_on_trial() {
+    let waits = |is_deployed, first_reply: Option<Peer>| {
+        let survey = |first| Survey { groups: [].into(), ..survey(2, &[first, idle()]) };
+        let (mut turn, start) =
+            (TurnMachine::new(app(), 7, LIMIT).deployed(is_deployed), orama_runtime::now());
+        turn.step(&survey(first_reply), start);
+        turn.step(&survey(None), start);
+        matches!(turn.step(&survey(None), start + LIMIT / 6), Decision::Wait(..))
+    };
+    let trying = peer(Done, ProfileChange::Trying, true);
+    let changing = peer(Pending, ProfileChange::Done, true);
+    assert!(!waits(true, None));
+    assert!(waits(true, trying) && waits(true, changing) && waits(false, None));
+}
+
+#[test]
+fn a_standby_adopts_only_what_has_passed_on_every_instance_and_delays_none() {
+    let with = |change, run: bool| {
+        let mut peer = peer(Done, change, run)?;
+        let profile = &mut peer.services.get_mut("app")?.profile;
+        (profile.run, profile.is_standby) = (run, !run);
+        Some(peer)
+    };
+    let (instance, standby) = (|change| with(change, true), |change| with(change, false));
+    let decide = |is_standby, others: &[Option<Peer>]| {
+        let survey = Survey { is_standby, groups: [].into(), ..survey(3, others) };
+        TurnMachine::new(app(), 7, LIMIT).deployed(true).step(&survey, orama_runtime::now())
+    };
+    let (passed, waiting) = (ProfileChange::Done, ProfileChange::Waiting);
+    assert_eq!(decide(true, &[instance(passed), standby(waiting)]), Decision::Adopt);
+    assert_eq!(decide(true, &[instance(passed), None]), Decision::Adopt);
+    assert_eq!(decide(true, &[instance(passed), instance(ProfileChange::Reverted)]), Decision::Stop(node(2)));
+    for others in [[instance(passed), instance(ProfileChange::Trying)], [standby(passed), None]] {
+        assert!(matches!(decide(true, &others), Decision::Wait(..)), "{others:?}");
+    }
+    assert_eq!(decide(false, &[standby(waiting), standby(waiting)]), Decision::Advance(Stage::Next));
+}
+
+#[test]
+fn a_standby_waits_only_for_placed_instances_and_not_for_ever() {
+    let instance = |change| idle_but(|it| (it.run, it.change) = (true, change));
+    let passed = instance(ProfileChange::Done);
+    let stuck = instance(ProfileChange::Waiting);
+    for (others, placed, limits) in [
+        ([idle(), None], vec![1, 2], 3),
+        ([passed.clone(), stuck.clone()], vec![1, 2], 30),
+        ([passed.clone(), stuck.clone()], vec![1], 0),
+        ([passed, stuck], vec![2], 33),
+    ] {
+        let placed = || placed.iter().copied().map(node).collect();
+        let waited = turn(app(), |_| Survey { is_standby: true, placed: placed(), ..survey(3, &others) });
+        assert_eq!(waited, Some((limits, None)), "{others:?}");
+    }
+}
+
+#[test]
+fn an_instance_that_is_done_without_the_change_is_no_witness_for_a_standby() {
+    let adopts = |revision: Option<&str>| {
+        // The modes differ too, but that is not what changes.
+        let instance =
+            idle_but(|it| (it.run, it.mode, it.revision) = (true, "audit".into(), revision.map(Into::into)));
+        let new = Active { revision: Some("new".into()), ..active() };
+        let mut turn = TurnMachine::new(app(), 7, LIMIT).between(&active(), &new);
+        turn.step(&Survey { is_standby: true, ..survey(2, &[instance]) }, orama_runtime::now())
+            == Decision::Adopt
+    };
+    assert!(adopts(Some("new")) && !adopts(None));
 }
 
 #[test]
@@ -215,7 +300,7 @@ proptest! {
 /// Runs a trial on node 3 in virtual time. `observe` is given whether the change is applied, and the elapsed
 /// seconds. Returns the outcome, the number of switches and the seconds taken.
 fn run(kind: Kind, others: &[Option<Peer>], observe: impl Fn(bool, u64) -> Event) -> (Outcome, u8, u64) {
-    let (mut machine, mut actions) = Machine::start(Change { sequence: 7, kind }, LIMIT);
+    let (mut machine, mut actions) = Machine::start(Change { sequence: 7, kind, is_rollback: false }, LIMIT);
     let (start, mut elapsed, mut switches) = (orama_runtime::now(), Duration::ZERO, 0);
     loop {
         switches += actions.iter().filter(|it| matches!(it, Action::Apply | Action::Revert(_))).count() as u8;
@@ -237,7 +322,8 @@ fn a_voter_sees_a_reboot_that_the_gateway_granted_just_before_the_announcement()
     let kind = Kind::Network { old: UplinkConfig::default(), new: UplinkConfig::default(), is_retry: false };
     // Returns the second at which the trial begins, if it does so within a minute.
     let begins = |survey_at: &dyn Fn(u64) -> Survey| {
-        let (mut machine, mut actions) = Machine::start(Change { sequence: 7, kind: kind.clone() }, LIMIT);
+        let (mut machine, mut actions) =
+            Machine::start(Change { sequence: 7, kind: kind.clone(), is_rollback: false }, LIMIT);
         let (start, mut elapsed) = (orama_runtime::now(), Duration::ZERO);
         while let Some(Action::Poll(pause, _)) = actions.pop().filter(|_| elapsed < LIMIT) {
             elapsed += pause;
@@ -294,17 +380,12 @@ fn a_network_stays_only_if_the_same_peers_answer_as_well_as_before() {
 
 #[test]
 fn only_this_node_confirms_a_profile_and_one_peer_cannot_shorten_its_trial() {
-    let text = "version = 1\nname = 'app'\nbinary = '/app'\nuser.uid = 2001\nseccomp.mode = 'enforce'\nseccomp.sets = ['base']";
-    let active = Active {
-        root: crate::shared::facts::origin::Root::Node,
-        policy: Arc::new(Policy::parse("app.toml", text, &Sets::builtin()).unwrap()),
-        revision: None,
-        credentials: Default::default(),
-    };
+    let active = active();
     let kind = Kind::Profile { old: active.clone(), new: active, stored: Default::default() };
     let one = [idle(), peer(Done, ProfileChange::Refused, true)];
     let blocked_at_30 = |_, second| {
-        Event::Checked(Some(status(true, 2, vec![]).into()), (second >= 30).then(|| "bind".into()))
+        let (status, blocked) = (Some(status(true, 2, vec![])), (second >= 30).then(|| "bind".into()));
+        Event::Checked(Box::new(Checked { status, blocked, failing: Failing::default() }))
     };
     assert_eq!(
         run(kind.clone(), &one, blocked_at_30),
@@ -313,12 +394,42 @@ fn only_this_node_confirms_a_profile_and_one_peer_cannot_shorten_its_trial() {
 
     let two = [idle(), idle()];
     let checked = |healthy: fn(u64) -> bool, pid| {
-        move |_, second| Event::Checked(Some(status(healthy(second), pid, vec![]).into()), None)
+        move |_, second| {
+            let status = Some(status(healthy(second), pid, vec![]));
+            Event::Checked(Box::new(Checked { status, ..Checked::default() }))
+        }
     };
     assert_eq!(run(kind.clone(), &one, checked(|_| true, 2)), (Outcome::Confirmed, 1, 61));
     assert_eq!(run(kind.clone(), &two, checked(|second| second != 5, 2)), (Outcome::Confirmed, 1, 16));
+    let with_record = [(); 2].map(|()| idle_but(|it| (it.sequence, it.record) = (4, 3)));
+    assert_eq!(run(kind.clone(), &with_record, checked(|_| true, 2)), (Outcome::Confirmed, 1, 11));
     for never in [checked(|_| false, 2), checked(|_| true, 1)] {
         assert!(matches!(run(kind.clone(), &two, never), (Outcome::Reverted(_), 2, 70..)));
     }
-    assert_eq!(run(kind, &two, |_, _| Event::Checked(None, None)), (Outcome::Interrupted, 2, 1));
+    assert_eq!(run(kind, &two, |_, _| Event::Checked(Box::default())), (Outcome::Interrupted, 2, 1));
+}
+
+#[test]
+fn requests_count_against_a_change_only_if_they_began_to_fail_once_it_was_ready() {
+    let kind = Kind::Profile { old: active(), new: active(), stored: Default::default() };
+    // The new process is first seen to be ready at second 10. A migration may break the old one before that.
+    for (began, reported, expected) in [
+        (5_500, 8, (Outcome::Confirmed, 1, 20)),
+        (8_500, 11, (Outcome::Confirmed, 1, 20)),
+        (9_500, 12, (Outcome::Reverted("500".into()), 2, 12)),
+        (19_500, 29, (Outcome::Reverted("500".into()), 2, 29)),
+        (19_500, 31, (Outcome::Confirmed, 1, 30)),
+    ] {
+        let since = orama_runtime::now() + Duration::from_millis(began);
+        let check = |_, second| {
+            let latest = (1000 * second >= began).then_some(since);
+            let failing = Failing { latest, lasting: (second >= reported).then(|| (since, "500".into())) };
+            Event::Checked(Box::new(Checked {
+                status: Some(status(second >= 10, 2, vec![])),
+                blocked: None,
+                failing,
+            }))
+        };
+        assert_eq!(run(kind.clone(), &[idle(), idle()], check), expected, "{began}");
+    }
 }

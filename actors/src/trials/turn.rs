@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! Queued ─ lower nodes are done ─► Next ─ no other trial, quorum holds ─► Announced ─ still so ─► begin
+//!    ├─ on a standby: it has passed on every instance, or none has tried it in time ─► adopt
 //!    └─ the change failed on any node ─► stopped
 //! ```
 
@@ -15,16 +16,20 @@ use std::time::{Duration, Instant};
 
 use orama_protocol::agent::{ServiceState, ServiceStatus};
 use orama_protocol::node_id;
-use orama_protocol::profiles::ProfileChange;
+use orama_protocol::profiles::{ProfileChange, ProfileInUse};
 use orama_protocol::quorum::Quorum;
 use orama_protocol::statement::{NetworkChange, Progress};
 use orama_protocol::trials::{PeerState, Trial};
 
+use crate::shared::facts::Active;
 use crate::shared::lifecycle::machine::Phase;
 
 /// After this many trial limits, an unreachable node is assumed to be down rather than cut off by its own
 /// trial.
 const UNREACHABLE_LIMITS: u32 = 3;
+/// A deployed service has no quorum to lose, so it waits for an unreachable node only for the trial limit divided by this,
+/// unless that node was last seen on trial or about to change its network.
+const DEPLOYED_DIVISOR: u32 = 6;
 /// After this many trial limits, a node that is still ahead in the queue or on trial is no longer waited for.
 /// This is longer than any honest trial.
 const PEER_LIMITS: u32 = 30;
@@ -59,6 +64,10 @@ pub(super) struct Survey {
     pub groups: BTreeMap<String, Vec<Ipv4Addr>>,
     /// The services with a public name that other nodes serve too, and that stop before they start again.
     pub sites: BTreeSet<String>,
+    /// Whether this node has no instance of the trial's service, and so nothing to try the change on.
+    pub is_standby: bool,
+    /// The other nodes on which the settings place the trial's service.
+    pub placed: BTreeSet<Ipv4Addr>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +84,8 @@ pub(super) enum Decision {
     /// Move to this stage, and poll again.
     Advance(Stage),
     Begin,
+    /// Take the change without a trial.
+    Adopt,
     Stop(Ipv4Addr),
 }
 
@@ -84,16 +95,23 @@ enum Delay {
     Trying(Ipv4Addr),
     Ahead(Ipv4Addr),
     Quorum,
+    /// A standby knows of no instance that could try the change.
+    NoInstance,
 }
 
 pub(super) struct TurnMachine {
     trial: Trial,
     sequence: u64,
     limit: Duration,
+    is_deployed: bool,
+    /// The old and the new profile, unless the trial is of a network.
+    profiles: Option<Box<[Active; 2]>>,
     pub stage: Stage,
     unreachable_since: BTreeMap<Ipv4Addr, Instant>,
     /// The nodes whose last reply showed a trial that must not overlap with this one.
     trying: BTreeSet<Ipv4Addr>,
+    /// The nodes whose last reply showed a network that was still to be tried.
+    changing_network: BTreeSet<Ipv4Addr>,
     /// The time spent waiting for each delay. Only the first delay is charged, so a node in the queue is not
     /// blamed for those ahead of it.
     spent: BTreeMap<Delay, Duration>,
@@ -102,8 +120,29 @@ pub(super) struct TurnMachine {
 
 impl TurnMachine {
     pub fn new(trial: Trial, sequence: u64, limit: Duration) -> Self {
-        let (unreachable_since, trying, spent) = Default::default();
-        Self { trial, sequence, limit, stage: Stage::Queued, unreachable_since, trying, spent, charged: None }
+        Self {
+            trial,
+            sequence,
+            limit,
+            is_deployed: false,
+            profiles: None,
+            stage: Stage::Queued,
+            unreachable_since: BTreeMap::new(),
+            trying: BTreeSet::new(),
+            changing_network: BTreeSet::new(),
+            spent: BTreeMap::new(),
+            charged: None,
+        }
+    }
+
+    /// Says whether the trial is one of a deployed service.
+    pub fn deployed(self, is_deployed: bool) -> Self {
+        Self { is_deployed, ..self }
+    }
+
+    /// Says which profiles the trial switches between.
+    pub fn between(self, old: &Active, new: &Active) -> Self {
+        Self { profiles: Some(Box::new([old.clone(), new.clone()])), ..self }
     }
 
     pub fn step(&mut self, survey: &Survey, now: Instant) -> Decision {
@@ -120,6 +159,9 @@ impl TurnMachine {
             if let Some((node, _)) = peers.iter().find(|(_, peer)| peer.as_ref().is_some_and(has_failed)) {
                 return Decision::Stop(*node);
             }
+        }
+        if survey.is_standby {
+            return self.follow_instances(peers, &survey.placed, now);
         }
         let delays = self.delays(survey.own, peers, now);
         let (why, delay) = match delays.first() {
@@ -141,6 +183,46 @@ impl TurnMachine {
         Decision::Wait(why, pause * delays.len().max(1) as u32)
     }
 
+    /// A standby keeps what it has until the change has passed on the instances, so it never starts one that has failed.
+    /// The wait is bounded, since the change may be what lets the service have an instance again.
+    fn follow_instances(
+        &mut self,
+        peers: &BTreeMap<Ipv4Addr, Option<Peer>>,
+        placed: &BTreeSet<Ipv4Addr>,
+        now: Instant,
+    ) -> Decision {
+        self.stage = Stage::Queued;
+        let replies = placed.iter().filter_map(|node| Some((*node, peers.get(node)?.as_ref()?)));
+        let instances = replies.filter(|(_, peer)| self.profile(peer).is_some_and(|profile| profile.run));
+        let (passed, pending): (Vec<_>, Vec<_>) = instances.partition(|(_, peer)| self.has_passed_on(peer));
+        let mut delays = pending.iter().map(|(node, _)| Delay::Ahead(*node));
+        let delay = match delays.find(|delay| self.counts(*delay, PEER_LIMITS)) {
+            Some(delay) => delay,
+            None if passed.is_empty() && self.counts(Delay::NoInstance, UNREACHABLE_LIMITS) => {
+                Delay::NoInstance
+            }
+            None => return Decision::Adopt,
+        };
+        self.charged = Some((delay, now));
+        Decision::Wait("waiting for the trial on its instances".into(), self.limit / PAUSES)
+    }
+
+    /// Returns whether the peer uses all that changes here. Settings for this node alone leave it done without that.
+    fn has_passed_on(&self, peer: &Peer) -> bool {
+        let has_change = |(used, [old, new]): (&ProfileInUse, &[Active; 2])| {
+            (new.revision == old.revision || used.revision == new.revision)
+                && (new.mode() == old.mode() || used.mode == new.mode())
+                && (new.root == old.root || used.image == new.root.image().map(|image| image.to_string()))
+        };
+        self.progress(peer) == Some(ProfileChange::Done)
+            && self.profile(peer).zip(self.profiles.as_deref()).is_none_or(has_change)
+    }
+
+    /// Returns what the peer says of the trial's service.
+    fn profile<'a>(&self, peer: &'a Peer) -> Option<&'a ProfileInUse> {
+        Some(&peer.services.get(self.trial.service()?)?.profile)
+    }
+
     /// Returns how long the trial must stay announced before the last poll. That poll then sees every node
     /// that the gateway took down without knowing of this trial.
     pub fn notice(&self, survey: &Survey) -> Duration {
@@ -160,7 +242,7 @@ impl TurnMachine {
     fn progress(&self, peer: &Peer) -> Option<ProfileChange> {
         let (sequence, change) = match self.trial.service() {
             Some(service) => match peer.services.get(service) {
-                Some(state) => (state.profile.sequence, state.profile.change),
+                Some(state) => (state.profile.revision_sum(), state.profile.change),
                 None => return Some(ProfileChange::Done),
             },
             None => peer.network.map(|Progress { sequence, network }| match network {
@@ -182,19 +264,27 @@ impl TurnMachine {
     ) -> Vec<(Delay, Ipv4Addr)> {
         let mut delays = Vec::new();
         for (&node, peer) in peers {
+            let may_be_cut_off = self.trying.contains(&node) || self.changing_network.contains(&node);
+            let patience = if self.is_deployed && !may_be_cut_off {
+                self.limit / DEPLOYED_DIVISOR
+            } else {
+                UNREACHABLE_LIMITS * self.limit
+            };
             let is_ahead = if let Some(peer) = peer {
                 self.unreachable_since.remove(&node);
                 self.trying.remove(&node);
                 let is_trying = peer.services.values().any(|it| it.profile.change == ProfileChange::Trying);
                 self.trying.extend(is_trying.then_some(node));
+                // A standby waits for this node, and so must not be waited for.
                 let is_past =
-                    matches!(self.progress(peer), Some(ProfileChange::Done | ProfileChange::Refused));
+                    matches!(self.progress(peer), Some(ProfileChange::Done | ProfileChange::Refused))
+                        || self.profile(peer).is_some_and(|profile| profile.is_standby);
                 // A pending network goes first, since its trial disrupts every service of that node.
                 let changes_network = peer.network.is_some_and(|at| at.network == NetworkChange::Pending);
+                self.changing_network.remove(&node);
+                self.changing_network.extend(changes_network.then_some(node));
                 node < own && !is_past || changes_network && self.trial != Trial::Network
-            } else if now - *self.unreachable_since.entry(node).or_insert(now)
-                < UNREACHABLE_LIMITS * self.limit
-            {
+            } else if now - *self.unreachable_since.entry(node).or_insert(now) < patience {
                 node < own
             } else {
                 continue;

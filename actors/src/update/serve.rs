@@ -46,6 +46,8 @@ pub fn serve_node(
             .configure(crate::secrets::routes)
             .configure(crate::homes::routes)
             .configure(crate::images::routes)
+            .configure(crate::scheduler::routes)
+            .configure(crate::shared::regressions::routes)
             .route(READINESS.path, web::get().to(services))
             .route(SERVING.path, web::get().to(serving))
             .route("/chunks/{manifest}/{index}", web::get().to(chunk));
@@ -97,8 +99,19 @@ async fn members(
     answer(store, JSON, move |_| newcomers::kept(&volume_root).ok()).await
 }
 
-async fn statements(store: web::Data<Store>, volume_root: web::Data<PathBuf>) -> HttpResponse {
-    answer(store, "text/plain", move |_| crate::statements::for_peers(&volume_root)).await
+#[derive(serde::Deserialize)]
+struct StatementsQuery {
+    /// The digests of the caller's records.
+    records: Option<String>,
+}
+
+async fn statements(
+    store: web::Data<Store>,
+    volume_root: web::Data<PathBuf>,
+    query: web::Query<StatementsQuery>,
+) -> HttpResponse {
+    let list = move |_: &Store| crate::statements::for_peers(&volume_root, query.records.as_deref());
+    answer(store, "text/plain", list).await
 }
 
 async fn settings(facts: web::Data<Facts>) -> HttpResponse {

@@ -14,6 +14,7 @@ pub mod finalize;
 pub mod help;
 pub mod image;
 pub mod login;
+pub mod logs;
 pub mod mesh;
 pub mod monitor;
 pub mod node;
@@ -21,6 +22,7 @@ pub mod operator;
 pub mod owner;
 pub mod platform;
 pub mod policy;
+pub mod ps;
 #[cfg(all(test, target_os = "linux", target_arch = "x86_64", feature = "dev"))]
 mod reference;
 pub mod release;

@@ -29,6 +29,12 @@ pub fn config_folder() -> Result<PathBuf, Failure> {
     })
 }
 
+/// `orama` in the user's cache folder, if there is one.
+pub fn cache_folder() -> Option<PathBuf> {
+    let cache = path_variable("XDG_CACHE_HOME").or_else(|| Some(path_variable("HOME")?.join(".cache")));
+    cache.map(|cache| cache.join("orama"))
+}
+
 pub fn read_ca(path: &Path) -> Result<String, Failure> {
     orama_files::read_text(path, CA_LIMIT_BYTES).map_err(|error| {
         Failure::new(Exit::Usage, format!("cannot read the CA file {}: {error}", path.display()))

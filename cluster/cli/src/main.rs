@@ -27,8 +27,8 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use crate::commands::{
-    alarms, audit, backup, bundle, certificate, cluster, config, connect, dev, env, help, image, login, mesh,
-    monitor, node, operator, owner, policy, release, secret, service, status, task, unpack, wallet,
+    alarms, audit, backup, bundle, certificate, cluster, config, connect, dev, env, help, image, login, logs,
+    mesh, monitor, node, operator, owner, policy, ps, release, secret, service, status, task, unpack, wallet,
 };
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -83,6 +83,10 @@ enum Command {
     /// The first run writes NAME.toml, the service's profile. Later runs use that file, and send only the files that have
     /// changed. A version that fails on one node is withdrawn.
     Deploy(service::DeployArgs),
+    /// Lists the applications: the versions that run, instances, health, address, CPU, memory and disk.
+    Ps,
+    /// Prints, searches and follows the log of an application, merged from all its instances.
+    Logs(logs::LogsArgs),
     /// Runs the tasks that a service's profile declares, and shows their schedules and results.
     #[command(subcommand)]
     Task(task::TaskCommand),
@@ -256,6 +260,8 @@ fn run(chosen: Command, connection: &connection::Connection, output: &Output) ->
         Command::Config(command) => config::run(command, connection, output)?,
         Command::Service(command) => service::run(command, connection, output)?,
         Command::Deploy(args) => service::deploy(args, connection, output)?,
+        Command::Ps => ps::run(&connection.with_key()?.for_diagnosis(), output)?,
+        Command::Logs(args) => logs::run(&args, &connection.with_key()?.for_diagnosis(), output)?,
         Command::Backup(command) => backup::run(command, connection, output)?,
         Command::Cluster(command) => cluster::run(command, connection, output)?,
         Command::Unpack(args) => unpack::run(&args, output)?,

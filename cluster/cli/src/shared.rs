@@ -6,10 +6,13 @@ pub mod backup_client;
 pub mod cluster_name;
 pub mod container;
 pub mod credentials;
+pub mod instances;
+pub mod previous_release;
 pub mod recover;
 pub mod replicas;
 pub mod rotate;
 pub mod task_runs;
+pub mod volumes;
 
 // Signing: the wallet, the cluster's owner and the owner's statements.
 pub mod ownership;

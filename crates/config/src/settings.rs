@@ -8,6 +8,7 @@ pub mod declarations;
 pub mod deployers;
 pub mod deployments;
 mod document;
+mod edit;
 pub mod extension;
 pub mod homes;
 mod loki;
@@ -19,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-pub use document::{Change, Document, HIDDEN, Scope, SettingsError};
+pub use document::{Change, Document, HIDDEN, Scope, SettingsError, merged, records};
 pub use loki::LokiLogin;
 pub use machine::{Guardian, NetworkKeys, Shipping};
 use orama_protocol::window::Window;

@@ -3,13 +3,16 @@
 
 use std::collections::BTreeMap;
 
+use orama_protocol::backup::{Cell, Dump};
 use orama_protocol::statement::{
-    Body, KINDS_MAX, OwnerStatement, SECRET_LIMIT_BYTES, STATEMENT_BODY_LIMIT_BYTES,
+    Body, KINDS_MAX, OwnerStatement, RECORDS_MAX, SECRET_LIMIT_BYTES, STATEMENT_BODY_LIMIT_BYTES, record_name,
 };
 use orama_wallet::owner::{self, Owner, OwnerError};
 use orama_wallet::{Address, VerifyError};
 
+use crate::settings::Document;
 use crate::settings::extension::Parts;
+use crate::settings::services::check_entry;
 
 /// Most signatures in a statement: each costs its reader a key recovery.
 const SIGNATURES_MAX: usize = 16;
@@ -49,6 +52,8 @@ pub enum Refusal {
     Fork(u64),
     #[error("{KINDS_MAX} other kinds of statement are stored already")]
     TooManyKinds,
+    #[error("{RECORDS_MAX} other applications have or had a record; use the name of one that was removed")]
+    TooManyRecords,
     #[error(transparent)]
     Succession(#[from] OwnerError),
 }
@@ -57,7 +62,7 @@ impl Refusal {
     /// The HTTP status that the agent and the gateway answer with.
     pub fn status(&self) -> u16 {
         match self {
-            Self::Malformed(_) | Self::Secret | Self::TooManyKinds => 400,
+            Self::Malformed(_) | Self::Secret | Self::TooManyKinds | Self::TooManyRecords => 400,
             Self::Replay { .. }
             | Self::Fork(_)
             | Self::Succession(OwnerError::Replay { .. } | OwnerError::Fork(_)) => 409,
@@ -173,8 +178,11 @@ impl Authority {
         let pinned = held.values().next().map(|first| first.cluster.as_str());
         check_cluster(statement, self.cluster().or(pinned))?;
         let found = statement.sequence;
+        let is_record = record_name(&statement.kind).is_some();
+        let alike = || held.keys().filter(|kind| record_name(kind).is_some() == is_record).count();
         match held.get(&statement.kind) {
-            None if held.len() >= KINDS_MAX => Err(Refusal::TooManyKinds),
+            None if is_record && alike() >= RECORDS_MAX => Err(Refusal::TooManyRecords),
+            None if !is_record && alike() >= KINDS_MAX => Err(Refusal::TooManyKinds),
             // Accepted before the node joined a cluster with an owner.
             Some(before) if before.cluster != statement.cluster => Ok(Taken::New),
             // A former owner signed it before this node heard of the succession, and used up the numbers.
@@ -224,7 +232,8 @@ fn check_form(statement: &OwnerStatement) -> Result<(), Refusal> {
     let checks = [
         (word(&statement.cluster, 64, |byte| byte.is_ascii_graphic()), "the cluster id is not one word"),
         (
-            word(&statement.kind, 32, |byte| byte.is_ascii_lowercase() || byte == b'-'),
+            word(&statement.kind, 32, |byte| byte.is_ascii_lowercase() || byte == b'-')
+                || record_name(&statement.kind).is_some_and(|name| check_entry(name, &[]).is_ok()),
             "the kind is not 1 to 32 characters of a-z and -",
         ),
         ((1..=i64::MAX as u64).contains(&statement.sequence), "the sequence number is out of range"),
@@ -254,10 +263,19 @@ pub enum BodyError {
 
 /// An unsigned statement.
 pub fn draft<B: Body>(cluster: &str, sequence: u64, body: &B) -> Result<OwnerStatement, BodyError> {
+    draft_of_kind(cluster, B::KIND, sequence, body)
+}
+
+pub(crate) fn draft_of_kind(
+    cluster: &str,
+    kind: &str,
+    sequence: u64,
+    body: &impl serde::Serialize,
+) -> Result<OwnerStatement, BodyError> {
     let body = toml::to_string(body).map_err(BodyError::Write)?;
     let statement = OwnerStatement {
         cluster: cluster.into(),
-        kind: B::KIND.into(),
+        kind: kind.into(),
         sequence,
         // Some wallets trim what they are asked to sign.
         body: if body.trim().is_empty() { "# empty".into() } else { body.trim().into() },
@@ -282,9 +300,22 @@ pub fn of_successions(owner: &Owner) -> Option<OwnerStatement> {
     })
 }
 
+/// Returns the statements in a dump of the registry, unverified and without their secrets, which its gateways have sealed.
+pub fn in_dump(dump: &Dump) -> Vec<OwnerStatement> {
+    let read = |row: &Vec<Option<Cell>>| match &row[..] {
+        [Some(Cell::Text(name)), Some(Cell::Text(value))] if name.expose().starts_with("statement:") => {
+            Some(OwnerStatement { secret: None, ..serde_json::from_str(value.expose()).ok()? })
+        }
+        _ => None,
+    };
+    dump.tables.get("settings").into_iter().flatten().filter_map(read).collect()
+}
+
 /// What the statement says. This does not verify it.
 pub fn body<B: Body>(statement: &OwnerStatement) -> Result<B, BodyError> {
-    if statement.kind != B::KIND {
+    // A record has the form of the settings.
+    let kind = record_name(&statement.kind).map_or(statement.kind.as_str(), |_| Document::KIND);
+    if kind != B::KIND {
         return Err(BodyError::Kind { found: statement.kind.clone(), expected: B::KIND });
     }
     toml::from_str(&statement.body)

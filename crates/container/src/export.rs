@@ -62,6 +62,8 @@ impl Export {
         if offset + length < size {
             self.open = Some((object, offset + length, hasher));
         } else if Hash::from_bytes(hasher.finalize().into()) != object {
+            // This deletes the damaged object, so that the next deployment sends it again.
+            self.store.keep_if_whole(&object, &|_, _| Ok(()))?;
             return Err(invalid(format!("the file {object} is damaged")));
         }
         Ok(())

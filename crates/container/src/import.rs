@@ -1,26 +1,35 @@
 //! Reads what Docker, Podman, buildah and skopeo write, and flattens it. It needs no root: the files' contents go into
-//! one temporary file, and their names and modes only into the manifest.
+//! one temporary file, and their names and modes only into the manifest. With a `cache`, it reads only the new layers.
 
 mod archive;
 mod budget;
+mod cache;
+#[cfg(test)]
+mod cache_tests;
+mod files;
 mod index;
 mod layers;
+mod listing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write as _};
+use std::io::{self, Read};
 use std::path::Path;
+use std::time::Duration;
 
 use orama_policy::Entrypoint;
-use orama_protocol::images::Wanted;
 
 use self::archive::Archive;
 use self::budget::Budgets;
+pub use self::cache::Cache;
+pub use self::files::Files;
+use self::files::{Spool, Unread};
+use self::index::Layer;
 use self::layers::Flattened;
-use crate::pack::{self, Source};
-use crate::{BYTES_MAX, ENTRIES_MAX, Hash, Permit, Store, hash_blocks, invalid, manifest};
+use self::listing::{Content, Listing, Recording};
+use crate::manifest::{Entry, Kind};
+use crate::store::short;
+use crate::{Hash, Permit, Store, invalid, manifest};
 
 /// A flattened image.
 pub struct Image {
@@ -28,15 +37,8 @@ pub struct Image {
     entrypoint: Entrypoint,
     hints: Hints,
     bytes: u64,
-    entries: usize,
+    entries: Vec<Entry>,
     files: Files,
-}
-
-/// The objects of an image, in a temporary file.
-pub struct Files {
-    contents: File,
-    /// The offset and the size of each object in `contents`.
-    objects: BTreeMap<Hash, (u64, u64)>,
 }
 
 /// What an image says about itself that only a first profile takes over.
@@ -48,105 +50,110 @@ pub struct Hints {
     /// Their paths have no links.
     pub volumes: Vec<String>,
     pub stop_signal: Option<String>,
+    pub health_check: Option<HealthCheck>,
+}
+
+/// An image's `HEALTHCHECK`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HealthCheck {
+    /// The program and its arguments. In the shell form, that program is the image's shell.
+    pub command: Vec<String>,
+    pub timeout: Duration,
+    /// Failures do not count for this long after the start.
+    pub start_period: Duration,
 }
 
 /// Gets the number of the layer that is read next, from 1, and the number of layers.
 pub type Progress<'a> = &'a dyn Fn(usize, usize);
-
-/// The temporary file with the contents, while it is written.
-struct Spool {
-    file: BufWriter<File>,
-    length: u64,
-    objects: BTreeMap<Hash, (u64, u64)>,
-}
-
-impl Spool {
-    fn new() -> io::Result<Self> {
-        let file = BufWriter::with_capacity(1 << 20, tempfile::tempfile().map_err(no_room)?);
-        Ok(Self { file, length: 0, objects: BTreeMap::new() })
-    }
-
-    fn finish(self) -> io::Result<Files> {
-        let contents = self.file.into_inner().map_err(|error| no_room(error.into_error()))?;
-        Ok(Files { contents, objects: self.objects })
-    }
-
-    fn add(&mut self, content: impl Read) -> io::Result<(Hash, u64)> {
-        let start = self.length;
-        let object = hash_blocks(content, |block| {
-            self.length += block.len() as u64;
-            self.file.write_all(block).map_err(no_room)
-        })?;
-        self.objects.insert(object, (start, self.length - start));
-        Ok((object, self.length - start))
-    }
-}
 
 fn no_room(error: io::Error) -> io::Error {
     let folder = std::env::temp_dir();
     io::Error::other(format!("cannot write to {}: {error}; set TMPDIR to another folder", folder.display()))
 }
 
-impl Files {
-    /// Reads the frames of an [`Export`](crate::Export) of that image, to their end.
-    pub fn of_export(input: impl Read, image: Hash) -> io::Result<Self> {
-        let (mut input, mut spool) = (BufReader::new(zstd::Decoder::new(input)?), Spool::new()?);
-        for count in 0.. {
-            if input.fill_buf()?.is_empty() {
-                break;
-            }
-            let mut size = [0; 8];
-            input.read_exact(&mut size)?;
-            let size = u64::from_le_bytes(size);
-            if count > ENTRIES_MAX
-                || spool.length.saturating_add(size) > BYTES_MAX + manifest::MANIFEST_BYTES_MAX
-            {
-                return Err(invalid("it is larger than any image"));
-            }
-            if spool.add((&mut input).take(size))?.1 != size {
-                return Err(invalid("it is truncated"));
-            }
-        }
-        if spool.objects.contains_key(&image) { spool.finish() } else { Err(invalid("it is another image")) }
-    }
+fn refused(path: &[u8], why: &str) -> io::Error {
+    invalid(format!("the path {:.200} {why}", path.escape_ascii().to_string()))
+}
 
-    /// Returns a pack with as much as fits of the wanted objects.
-    pub fn send(&self, wanted: &[Wanted]) -> io::Result<Vec<u8>> {
-        pack::write(wanted, |object| {
-            let lacking = || invalid(format!("the image has no file {object}"));
-            let (start, size) = *self.objects.get(object).ok_or_else(lacking)?;
-            Ok(Some(Source { file: self.contents.try_clone()?, start, size }))
+/// Applies a layer to the tree and verifies it. Returns its listing, unless that is too large.
+fn read_layer(
+    layer: &Layer,
+    archive: &Archive,
+    budgets: &Budgets,
+    tree: &mut Flattened<'_>,
+    spool: &mut Spool,
+) -> io::Result<Option<Listing>> {
+    let mut recording = Recording::new();
+    let layer_bytes = layer.read(archive, &budgets.layers, |input| {
+        listing::read(input, budgets, spool, |item| {
+            recording.add(item);
+            tree.add(item)
         })
-    }
+    })?;
+    Ok(recording.finish(layer_bytes))
+}
+
+/// Applies a layer's listing to the tree. Returns the short names of its objects.
+fn replay_layer(listing: &Listing, budgets: &Budgets, tree: &mut Flattened<'_>) -> io::Result<Vec<u64>> {
+    let mut objects = Vec::new();
+    listing.replay(budgets, |item| {
+        if let Content::File { sha256, .. } = item.content {
+            objects.push(short(&Hash::from_bytes(sha256)));
+        }
+        tree.add(item)
+    })?;
+    Ok(objects)
 }
 
 impl Image {
     /// Reads a folder or an archive.
     pub fn open(path: &Path, progress: Progress<'_>) -> io::Result<Self> {
-        Self::flatten(&Archive::open(path)?, progress)
+        Self::open_with(path, None, progress)
     }
 
     /// Reads an archive from a stream.
     pub fn read(input: impl Read, progress: Progress<'_>) -> io::Result<Self> {
-        Self::flatten(&Archive::read(input)?, progress)
+        Self::read_with(input, None, progress)
     }
 
-    fn flatten(archive: &Archive, progress: Progress<'_>) -> io::Result<Self> {
-        let index::Listing { layers, archive_bytes, entrypoint, mut hints } = index::read(archive)?;
+    /// Like [`Self::open`]. The layers that the cache knows are read only if [`Files::send`] needs them.
+    pub fn open_with(path: &Path, cache: Option<&Cache>, progress: Progress<'_>) -> io::Result<Self> {
+        Self::flatten(Archive::open(path)?, cache, progress)
+    }
+
+    /// Like [`Self::read`], with a cache as for [`Self::open_with`]. All of the stream is still copied.
+    pub fn read_with(input: impl Read, cache: Option<&Cache>, progress: Progress<'_>) -> io::Result<Self> {
+        Self::flatten(Archive::read(input)?, cache, progress)
+    }
+
+    fn flatten(archive: Archive, cache: Option<&Cache>, progress: Progress<'_>) -> io::Result<Self> {
+        let index::Description { layers, archive_bytes, entrypoint, mut hints } = index::read(&archive)?;
         // A command or environment that is too long is refused before the layers are read.
         manifest::write(&entrypoint, &[])?;
-        let budgets = Budgets::new(archive_bytes);
-        let (mut spool, mut tree) = (Spool::new()?, Flattened::new(&budgets));
-        for (number, layer) in (1..).zip(&layers) {
-            progress(number, layers.len());
-            let named = |error: io::Error| io::Error::new(error.kind(), format!("layer {number}: {error}"));
-            layer.read(archive, &budgets.layers, |input| tree.apply(input, &mut spool)).map_err(named)?;
+        let (budgets, count) = (Budgets::new(archive_bytes), layers.len());
+        let (mut spool, mut tree, mut unread) = (Spool::new()?, Flattened::new(&budgets), Vec::new());
+        for layer in layers {
+            progress(layer.number, count);
+            tree.begin_layer();
+            if let Some(listing) = cache.and_then(|cache| cache.get(&layer)) {
+                let objects = replay_layer(&listing, &budgets, &mut tree).map_err(|it| layer.named(&it))?;
+                unread.push((layer, objects));
+            } else if let Some(listing) = read_layer(&layer, &archive, &budgets, &mut tree, &mut spool)?
+                && let Some(cache) = cache
+            {
+                cache.put(&layer, &listing);
+            }
         }
         let volumes = hints.volumes.iter().filter_map(|path| tree.real_path(path).transpose());
         hints.volumes = volumes.collect::<io::Result<_>>()?;
         let (entries, bytes) = tree.entries()?;
         let (id, _) = spool.add(&manifest::write(&entrypoint, &entries)?[..])?;
-        Ok(Self { id, entrypoint, hints, bytes, entries: entries.len(), files: spool.finish()? })
+        let unread = (!unread.is_empty()).then(|| Unread {
+            archive,
+            budgets: Budgets::new(archive_bytes),
+            layers: unread.into(),
+        });
+        Ok(Self { id, entrypoint, hints, bytes, entries, files: spool.finish(unread)? })
     }
 
     /// Returns the SHA-256 of its manifest. It does not depend on the archive's format or on how layers divide the files.
@@ -164,7 +171,24 @@ impl Image {
 
     /// Returns the size of its files, and the number of its files, folders and links.
     pub fn size(&self) -> (u64, usize) {
-        (self.bytes, self.entries)
+        (self.bytes, self.entries.len())
+    }
+
+    /// Returns whether this absolute path, or a folder above it, is a symbolic link.
+    pub fn has_link_in(&self, path: &Path) -> bool {
+        // The entries are in depth-first order, so the search for each name continues after its parent folder.
+        let mut entries = self.entries.iter();
+        for (depth, name) in path.iter().skip(1).enumerate() {
+            let mut inside = entries.by_ref().take_while(|it| usize::from(it.depth) >= depth);
+            let found =
+                inside.find(|it| usize::from(it.depth) == depth && it.name == name.as_encoded_bytes());
+            match found.map(|it| &it.kind) {
+                Some(Kind::Folder) => {}
+                Some(Kind::Link(_)) => return true,
+                Some(Kind::File { .. }) | None => return false,
+            }
+        }
+        false
     }
 
     pub fn files(&self) -> &Files {

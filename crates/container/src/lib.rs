@@ -17,7 +17,7 @@ use std::io::{self, Read};
 
 pub use export::Export;
 #[cfg(feature = "import")]
-pub use import::{Files, Hints, Image, Progress};
+pub use import::{Cache, Files, HealthCheck, Hints, Image, Progress};
 pub use orama_release::Hash;
 use sha2::{Digest as _, Sha256};
 pub use store::{Needs, Store};

@@ -132,10 +132,19 @@ impl Reader {
     }
 
     /// Checks each entry, and gives it to `visit` with its path below the root.
-    pub fn walk(mut self, mut visit: impl FnMut(&Path, &Entry) -> io::Result<()>) -> io::Result<()> {
+    pub fn walk(self, mut visit: impl FnMut(&Path, &Entry) -> io::Result<()>) -> io::Result<()> {
+        self.walk_with_positions(|_, path, entry| visit(path, entry))
+    }
+
+    /// Like [`Self::walk`], and gives each entry's position too.
+    pub fn walk_with_positions(
+        mut self,
+        mut visit: impl FnMut(u64, &Path, &Entry) -> io::Result<()>,
+    ) -> io::Result<()> {
         // These are the names on the way to the last entry, which has children only if it is a folder.
         let (mut names, mut is_folder) = (Vec::<Vec<u8>>::new(), true);
         let (mut entries, mut bytes) = (0, 0_u64);
+        let mut position = self.position();
         while let Some(entry) = self.next_entry()? {
             let depth = usize::from(entry.depth);
             let is_in_order = match names.get(depth) {
@@ -157,7 +166,8 @@ impl Reader {
             }
             (entries, bytes) = (entries + 1, bytes.saturating_add(size));
             check_limits(entries, bytes)?;
-            visit(&path, &entry)?;
+            visit(position, &path, &entry)?;
+            position = self.position();
         }
         Ok(())
     }

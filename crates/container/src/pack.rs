@@ -49,14 +49,17 @@ pub(crate) fn write(
     if plain.is_empty() { Ok(plain) } else { zstd::bulk::compress(&plain, LEVEL) }
 }
 
-/// Gives each piece of the pack to `take`.
-pub(crate) fn read(pack: &[u8], mut take: impl FnMut(Piece<'_>) -> io::Result<()>) -> io::Result<()> {
-    if pack.is_empty() {
-        return Ok(());
-    }
-    let malformed = || invalid("the pack of files is malformed");
-    let plain = zstd::bulk::decompress(pack, PACK_BYTES).map_err(|_| malformed())?;
-    let mut rest = &plain[..];
+fn malformed() -> io::Error {
+    invalid("the pack of files is malformed")
+}
+
+pub(crate) fn decompress(pack: &[u8]) -> io::Result<Vec<u8>> {
+    zstd::bulk::decompress(pack, PACK_BYTES).map_err(|_| malformed())
+}
+
+/// Returns the pieces of a decompressed pack.
+pub(crate) fn pieces(plain: &[u8]) -> io::Result<Vec<Piece<'_>>> {
+    let (mut rest, mut pieces) = (plain, Vec::new());
     while !rest.is_empty() {
         let (object, tail) = rest.split_first_chunk().ok_or_else(malformed)?;
         rest = tail;
@@ -72,7 +75,7 @@ pub(crate) fn read(pack: &[u8], mut take: impl FnMut(Piece<'_>) -> io::Result<()
         let length = usize::try_from(length).map_err(|_| malformed())?;
         let (bytes, tail) = rest.split_at_checked(length).ok_or_else(malformed)?;
         rest = tail;
-        take(Piece { object: Hash::from_bytes(*object), size, offset, bytes })?;
+        pieces.push(Piece { object: Hash::from_bytes(*object), size, offset, bytes });
     }
-    Ok(())
+    Ok(pieces)
 }

@@ -14,7 +14,8 @@ use orama_protocol::images::{PACK_BYTES, WANTED_MAX, Wanted};
 
 use crate::manifest::{Kind, MANIFEST_BYTES_MAX, Reader};
 use crate::pack::{self, Piece, Source};
-use crate::{Hash, Permit, hash_blocks, invalid, tree};
+use crate::tree::{self, VerifiedRoot};
+use crate::{Hash, Permit, hash_blocks, invalid};
 
 const OBJECTS: &str = "objects";
 const ROOTS: &str = "roots";
@@ -35,6 +36,14 @@ pub struct Needs {
     pub missing_bytes: Option<u64>,
     /// The size of each wanted object. That of a manifest is not known.
     sizes: BTreeMap<Hash, Option<u64>>,
+    /// The sum of those sizes.
+    wanted_bytes: u64,
+}
+
+impl Needs {
+    fn fills_a_pack(&self) -> bool {
+        self.wanted.len() >= WANTED_MAX || self.wanted_bytes >= PACK_BYTES as u64
+    }
 }
 
 impl Store {
@@ -61,19 +70,23 @@ impl Store {
 
     /// Stores what the image needs of `pack`, which may be empty. The first call for an image has 0 as its `cursor`.
     pub fn receive(&self, image: &Hash, cursor: u64, pack: &[u8], permit: Permit<'_>) -> io::Result<Needs> {
-        let needs = self.needs(image, cursor, permit)?;
         if pack.is_empty() {
-            return Ok(needs);
+            return self.needs(image, cursor, None, permit);
         }
+        let plain = pack::decompress(pack)?;
+        let pieces = pack::pieces(&plain)?;
+        let needs = self.needs(image, cursor, pieces.last().map(|piece| piece.object), permit)?;
         DirBuilder::new().recursive(true).mode(0o700).create(self.0.join(OBJECTS))?;
-        pack::read(pack, |piece| match needs.sizes.get(&piece.object) {
-            Some(size) if size.map_or(piece.size > MANIFEST_BYTES_MAX, |size| size != piece.size) => {
-                Err(invalid(format!("the file {} has the wrong size", piece.object)))
+        for piece in &pieces {
+            match needs.sizes.get(&piece.object) {
+                Some(size) if size.map_or(piece.size > MANIFEST_BYTES_MAX, |size| size != piece.size) => {
+                    return Err(invalid(format!("the file {} has the wrong size", piece.object)));
+                }
+                Some(_) => self.append(piece, permit)?,
+                None => {}
             }
-            Some(_) => self.append(&piece, permit),
-            None => Ok(()),
-        })?;
-        let later = self.needs(image, needs.cursor, permit)?;
+        }
+        let later = self.needs(image, needs.cursor, None, permit)?;
         Ok(Needs { missing_bytes: later.missing_bytes.or(needs.missing_bytes), ..later })
     }
 
@@ -98,34 +111,39 @@ impl Store {
         Err(invalid(format!("the file {} has arrived damaged", piece.object)))
     }
 
-    fn needs(&self, image: &Hash, cursor: u64, permit: Permit<'_>) -> io::Result<Needs> {
+    /// It need not look beyond the object `until`, with which a pack ends.
+    fn needs(&self, image: &Hash, cursor: u64, until: Option<Hash>, permit: Permit<'_>) -> io::Result<Needs> {
         let (manifest, mut needs) = (self.object(image), Needs::default());
-        let want = |needs: &mut Needs, object: Hash, size: Option<u64>| {
-            if needs.sizes.insert(object, size).is_none() {
-                let offset = length(&self.object(&object).with_extension(UNFINISHED));
-                needs.wanted.push(Wanted::new(object.to_string(), offset));
-            }
-        };
         if !manifest.exists() || cursor == 0 && !self.keep_if_whole(image, permit)? {
-            want(&mut needs, *image, None);
+            self.want(&mut needs, *image, None);
             return Ok(needs);
         }
+        let mut reader = Reader::open(&manifest)?;
         if cursor == 0 {
-            needs.missing_bytes = Some(self.check_room(image, permit)?);
+            return self.survey(reader, permit);
         }
-        let (mut reader, mut bytes) = (Reader::open(&manifest)?, 0_u64);
         reader.skip_to(cursor)?;
-        while needs.wanted.len() < WANTED_MAX && bytes < PACK_BYTES as u64 {
+        while !needs.fills_a_pack() && until.is_none_or(|until| !needs.sizes.contains_key(&until)) {
             if needs.wanted.is_empty() {
                 needs.cursor = reader.position();
             }
             let Some(entry) = reader.next_entry()? else { break };
             if let Some((object, size)) = self.lacking(&entry.kind) {
-                want(&mut needs, object, Some(size));
-                bytes = bytes.saturating_add(size);
+                self.want(&mut needs, object, Some(size));
             }
         }
         Ok(needs)
+    }
+
+    fn want(&self, needs: &mut Needs, object: Hash, size: Option<u64>) {
+        if needs.sizes.insert(object, size).is_none() {
+            needs.wanted.push(Wanted::new(object.to_string(), self.arrived_bytes(&object)));
+            needs.wanted_bytes = needs.wanted_bytes.saturating_add(size.unwrap_or(0));
+        }
+    }
+
+    fn arrived_bytes(&self, object: &Hash) -> u64 {
+        length(&self.object(object).with_extension(UNFINISHED))
     }
 
     fn lacking(&self, kind: &Kind) -> Option<(Hash, u64)> {
@@ -134,20 +152,27 @@ impl Store {
         (length(&self.object(&object)) != *size).then_some((object, *size))
     }
 
-    /// Refuses an image that is malformed or too large before its files travel. Returns the size of the missing ones.
-    fn check_room(&self, image: &Hash, permit: Permit<'_>) -> io::Result<u64> {
-        let (mut bytes, mut inodes, mut seen) = (0, 0, HashSet::new());
-        Reader::open(&self.object(image))?.walk(|_, entry| {
+    /// Looks at all files once. It refuses an image that is malformed or too large before its files travel.
+    fn survey(&self, manifest: Reader, permit: Permit<'_>) -> io::Result<Needs> {
+        let (mut bytes, mut inodes, mut seen, mut needs) = (0, 0, HashSet::new(), Needs::default());
+        manifest.walk_with_positions(|position, _, entry| {
             match self.lacking(&entry.kind) {
                 Some((object, size)) if seen.insert(short(&object)) => {
-                    let arrived = length(&self.object(&object).with_extension(UNFINISHED));
-                    (bytes, inodes) = (bytes + size.saturating_sub(arrived), inodes + 1);
+                    bytes += size.saturating_sub(self.arrived_bytes(&object));
+                    inodes += 1;
+                    if needs.wanted.is_empty() {
+                        needs.cursor = position;
+                    }
+                    if !needs.fills_a_pack() {
+                        self.want(&mut needs, object, Some(size));
+                    }
                 }
                 _ => inodes += u64::from(!matches!(entry.kind, Kind::File { size: 1.., .. })),
             }
             permit(0, 0)
         })?;
-        permit(bytes, inodes).map(|()| bytes)
+        permit(bytes, inodes)?;
+        Ok(Needs { missing_bytes: Some(bytes), ..needs })
     }
 
     /// Deletes the object if its content is not the one that names it.
@@ -160,12 +185,29 @@ impl Store {
     /// Builds the image's root unless it exists, and verifies it. Returns `None` if an object is missing or was damaged:
     /// [`Self::receive`] then wants it. A damaged root is deleted, so no service may be using it.
     pub fn install(&self, image: &Hash, permit: Permit<'_>) -> io::Result<Option<Entrypoint>> {
+        self.install_beside(image, None, permit)
+    }
+
+    /// Like [`Self::install`]. `verified` is an image that has been installed in this boot: the files that both have
+    /// are linked from its root, and are not read again.
+    pub fn install_beside(
+        &self,
+        image: &Hash,
+        verified: Option<&Hash>,
+        permit: Permit<'_>,
+    ) -> io::Result<Option<Entrypoint>> {
         if !self.keep_if_whole(image, permit)? {
             return Ok(None);
         }
         let (root, manifest) = (self.root(image), || Reader::open(&self.object(image)));
+        let other = || match verified {
+            Some(other) if self.keep_if_whole(other, permit)? => {
+                Ok(Some(VerifiedRoot::new(self.root(other), Reader::open(&self.object(other))?)))
+            }
+            Some(_) | None => io::Result::Ok(None),
+        };
         if root.exists() {
-            if tree::verify(self, manifest()?, &root, permit)? {
+            if tree::verify(self, manifest()?, &root, other()?, permit)? {
                 return Ok(Some(manifest()?.entrypoint));
             }
             discard(&root)?;
@@ -173,8 +215,10 @@ impl Store {
         let (roots, unfinished) = (self.0.join(ROOTS), root.with_extension(UNFINISHED));
         DirBuilder::new().recursive(true).mode(0o700).create(&roots)?;
         found(fs::remove_dir_all(&unfinished))?;
-        let built = tree::build(self, manifest()?, &unfinished, permit)
-            .and_then(|is_built| Ok(is_built && tree::verify(self, manifest()?, &unfinished, permit)?));
+        let built = match tree::build(self, manifest()?, &unfinished, other()?, permit) {
+            Ok(Some(linked)) => tree::verify_built(self, manifest()?, &unfinished, &linked, permit),
+            unbuilt => unbuilt.map(|_| false),
+        };
         if !matches!(built, Ok(true)) {
             // A shutdown does not wait for this, since the next attempt deletes it too.
             let _best_effort = permit(0, 0).and_then(|()| fs::remove_dir_all(&unfinished));
@@ -201,7 +245,7 @@ impl Store {
             if !self.keep_if_whole(image, permit)? {
                 // Any of the objects may belong to it. An installed image gets its manifest back from a peer.
                 if self.root(image).exists() {
-                    return self.remove_objects(|_| false, permit);
+                    return self.size(permit);
                 }
                 continue;
             }
@@ -223,13 +267,18 @@ impl Store {
         )
     }
 
+    /// Returns the space that the objects take. Another call may change the store meanwhile.
+    pub fn size(&self, permit: Permit<'_>) -> io::Result<u64> {
+        self.remove_objects(|_| false, permit)
+    }
+
     fn remove_objects(&self, is_unused: impl Fn(&Path) -> bool, permit: Permit<'_>) -> io::Result<u64> {
         let mut bytes = 0;
         for entry in found(fs::read_dir(self.0.join(OBJECTS)))?.into_iter().flatten() {
             let entry = permit(0, 0).and(entry)?;
             match is_unused(&entry.path()) {
                 true => fs::remove_file(entry.path())?,
-                false => bytes += 512 * entry.metadata()?.blocks(),
+                false => bytes += 512 * found(entry.metadata())?.map_or(0, |status| status.blocks()),
             }
         }
         Ok(bytes)
@@ -237,7 +286,7 @@ impl Store {
 }
 
 /// A set of these takes a quarter of the memory. A collision only keeps an object, or misjudges a size.
-fn short(object: &Hash) -> u64 {
+pub(crate) fn short(object: &Hash) -> u64 {
     object.as_bytes().first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
 }
 

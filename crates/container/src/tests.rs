@@ -71,6 +71,26 @@ fn the_configuration_gives_the_entry_point_and_the_hints() {
 }
 
 #[test]
+fn a_health_check_is_read_as_docker_runs_it() {
+    let check = |config| read(&archive(&config, &[])).unwrap().hints().health_check.clone();
+    let command = |config| check(config).map(|it| it.command.join("|"));
+    for (test, shell, expected) in [
+        (json!(["CMD", "check", "a b"]), json!(["/bin/bash", "-c"]), Some("check|a b")),
+        (json!(["CMD-SHELL", "a || b"]), json!(null), Some("/bin/sh|-c|a || b")),
+        (json!(["CMD-SHELL", "a"]), json!(["/bin/bash", "-ec"]), Some("/bin/bash|-ec|a")),
+        (json!(["NONE"]), json!(null), None),
+        (json!(["CMD"]), json!(null), None),
+        (json!(["OTHER", "a"]), json!(null), None),
+        (json!(null), json!(null), None),
+    ] {
+        assert_eq!(command(json!({ "Healthcheck": { "Test": test }, "Shell": shell })).as_deref(), expected);
+    }
+    let times =
+        json!({ "Healthcheck": { "Test": ["CMD", "a"], "Timeout": 0, "StartPeriod": 90_000_000_000_u64 } });
+    assert_eq!(check(times).map(|it| (it.timeout.as_secs(), it.start_period.as_secs())), Some((30, 90)));
+}
+
+#[test]
 fn compression_and_layers_do_not_change_an_image() {
     let whole = archive(&json!({}), &[Layer::at(1).file("a", "1").file("b", "2").finish()]);
     let id = read(&whole).unwrap().id();
@@ -222,6 +242,72 @@ fn a_damaged_file_is_noticed_and_fetched_again() {
     fs::set_permissions(root.join("page"), fs::Permissions::from_mode(0o4777)).unwrap();
     assert!(store.install(&id, FREE).unwrap().is_some() && root.join("lib/8").exists());
     assert_eq!(root.join("page").metadata().unwrap().mode() & 0o7777, 0o644);
+}
+
+#[test]
+fn a_file_that_a_verified_root_shares_is_not_read_again() {
+    let ([old, new], (_folder, store), calls) = (["old", "new"].map(application), store(), Cell::new(0));
+    old.install(&store, FREE).unwrap();
+    new.install(&store, FREE).unwrap();
+    // The permit is asked once for each entry, and once for each block that is read.
+    let calls_beside = |verified| {
+        let count = |_, _| {
+            calls.set(calls.get() + 1);
+            Ok(())
+        };
+        assert!(store.install_beside(&new.id(), verified, &count).unwrap().is_some());
+        calls.take()
+    };
+    let old_id = old.id();
+    assert!(calls_beside(None) > 2 * new.size().1);
+    assert!(calls_beside(Some(&old_id)) < new.size().1 + 10);
+}
+
+#[test]
+fn a_verified_root_vouches_only_for_its_own_files_under_their_own_hashes() {
+    let version = |a| image([Layer::at(1).file("a", a).file("b", "bbb")]);
+    let (old, new) = (version("old"), version("new"));
+    let (_folder, store) = store();
+    old.install(&store, FREE).unwrap();
+    transfer(&new.id(), |it| new.files().send(it), &store);
+    // The object of the changed file is the old file, and that of the unchanged one is a damaged copy.
+    let [changed, unchanged] = ["new", "bbb"].map(|content| store.object(&Hash::of(content.as_bytes())));
+    fs::remove_file(&changed).and_then(|()| fs::hard_link(store.root(&old.id()).join("a"), changed)).unwrap();
+    fs::remove_file(&unchanged).and_then(|()| fs::write(unchanged, "???")).unwrap();
+    assert_eq!(store.install_beside(&new.id(), Some(&old.id()), FREE).unwrap(), None);
+
+    transfer(&new.id(), |it| new.files().send(it), &store);
+    assert!(store.install_beside(&new.id(), Some(&old.id()), FREE).unwrap().is_some());
+    let contents = ["a", "b"].map(|name| fs::read_to_string(store.root(&new.id()).join(name)).unwrap());
+    assert_eq!(contents, ["new", "bbb"]);
+}
+
+#[test]
+fn only_files_that_have_not_changed_at_all_are_linked_from_a_verified_root() {
+    // The twins have one object, which only one of them can be a link to.
+    let base =
+        || [Layer::at(1).file("twin-1", "same").file("a/lost", "1"), Layer::at(2).file("twin-2", "same")];
+    let old = image(base().into_iter().chain([Layer::at(1).file("mode", "2").file("time", "3")]));
+    let new =
+        image(base().into_iter().chain([Layer::at(1).program("mode", "2"), Layer::at(2).file("time", "3")]));
+    let (_folder, store) = store();
+    old.install(&store, FREE).unwrap();
+    fs::remove_file(store.root(&old.id()).join("a/lost")).unwrap();
+    transfer(&new.id(), |it| new.files().send(it), &store);
+    assert!(store.install_beside(&new.id(), Some(&old.id()), FREE).unwrap().is_some());
+    let inode = |image: &Image, name| store.root(&image.id()).join(name).metadata().unwrap().ino();
+    let shared = ["twin-1", "twin-2", "mode", "time"].map(|name| inode(&old, name) == inode(&new, name));
+    assert_eq!(shared, [true, true, false, false]);
+    assert!(
+        tree::verify(
+            &store,
+            manifest::Reader::open(&store.object(&new.id())).unwrap(),
+            &store.root(&new.id()),
+            None,
+            FREE
+        )
+        .unwrap()
+    );
 }
 
 #[test]

@@ -42,6 +42,15 @@ pub enum Limit {
     NotTcp(u16),
 }
 
+/// Keeps one user from a TCP port on every node of the mesh, this one included. It also cuts connections that are open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub uid: u32,
+    /// Any address of the mesh, which is a /24 network.
+    pub mesh: Ipv4Addr,
+    pub port: u16,
+}
+
 /// Replaces the filter in one step. Each opening is for one user; all else is rejected.
 pub fn apply(mesh: &str, openings: &[(u32, Opening)]) -> io::Result<()> {
     apply_limited(mesh, openings, &[])
@@ -63,15 +72,17 @@ pub fn apply_closed(
     limits: &[(Ipv4Addr, Limit)],
     closed: &[(Ipv4Addr, u16)],
 ) -> io::Result<()> {
-    apply_with_networks(mesh, openings, limits, closed, None)
+    apply_with_networks(mesh, openings, limits, closed, &[], None)
 }
 
-/// As [`apply_closed`], beside services with networks of their own. The openings of their users apply to those networks.
+/// As [`apply_closed`], with refusals, and beside services with networks of their own. The openings of their users apply
+/// to those networks.
 pub fn apply_with_networks(
     mesh: &str,
     openings: &[(u32, Opening)],
     limits: &[(Ipv4Addr, Limit)],
     closed: &[(Ipv4Addr, u16)],
+    refusals: &[Refusal],
     networks: Option<&Networks>,
 ) -> io::Result<()> {
     use Match::{From, Interface, NoNewConnection, Protocol, To, ToAtLeast, User, UserOtherThan};
@@ -106,7 +117,14 @@ pub fn apply_with_networks(
         networks.into_iter().flat_map(|it| networks::Rules::of((mesh, it), openings, limits, closed));
     let limits = limits.iter().flat_map(|(peer, limit)| limiting(mesh, *peer, *limit));
     let chains = [&[Chain::Input, Chain::Output][..], networks.map_or(&[], |_| &networks::CHAINS)].concat();
-    nftables::replace(&TABLE, &chains, limits.chain(closing(mesh, closed)).chain(of_networks).chain(rules))
+    let first = refusals.iter().map(refusing).chain(limits).chain(closing(mesh, closed));
+    nftables::replace(&TABLE, &chains, first.chain(of_networks).chain(rules))
+}
+
+/// It matches the address and not the interface, since the node's own mesh address is reached over loopback.
+fn refusing<'a>(&Refusal { uid, mesh, port }: &Refusal) -> Rule<'a> {
+    let matches = vec![TCP, Match::To(port), Match::User(uid), Match::Destination(mesh, 3)];
+    Rule { chain: Chain::Output, matches, verdict: Verdict::Reset }
 }
 
 fn closing<'a>(mesh: &'a str, closed: &[(Ipv4Addr, u16)]) -> Vec<Rule<'a>> {

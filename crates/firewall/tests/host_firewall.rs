@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{Uid, setfsuid};
-use orama_firewall::{Limit, Opening, ROOT, apply, apply_limited};
+use orama_firewall::{Limit, Opening, ROOT, Refusal, apply, apply_limited, apply_with_networks};
 
 const WEB: u32 = 2001;
 const RESOLVER: u32 = 2002;
@@ -175,4 +175,34 @@ fn a_limited_peer_has_one_port_or_all_but_one() {
     assert_eq!([5001, 7500].map(passes), [[false, true], [true; 2]], "closed inwards only");
     node.run(ROOT, || orama_firewall::apply_closed("mesh0", &[], &[], &closed[13..])).unwrap();
     assert_eq!(passes(5001), [true; 2], "closed to other peers");
+}
+
+#[test]
+fn a_refused_user_loses_one_port_of_the_mesh_and_nothing_else() {
+    let [node, peer] = &node_and_neighbour();
+    let refuse = |refusals: &[Refusal]| {
+        let openings = [(CLOSED, Opening::OutboundTcp)];
+        node.run(ROOT, || apply_with_networks("mesh0", &openings, &[], &[], refusals, None)).unwrap();
+    };
+    // On its own node and on another.
+    let reaches = |uid, port| [node, peer].map(|server| connects(MESH, (node, uid), (server, WEB, port)));
+    refuse(&[]);
+    assert_eq!(reaches(CLOSED, 5001), [true; 2]);
+    let listener = peer.run(WEB, || TcpListener::bind((MESH(2), 3320))).unwrap();
+    let mut client = node.run(CLOSED, || TcpStream::connect((MESH(2), 3320))).unwrap();
+    let (mut accepted, _) = listener.accept().unwrap();
+    accepted.set_read_timeout(Some(PATIENCE)).unwrap();
+
+    refuse(&[3320, 5001].map(|port| Refusal { uid: CLOSED, mesh: Ipv4Addr::new(10, 0, 0, 1), port }));
+    assert_eq!(reaches(CLOSED, 5001), [false; 2]);
+    let mapped: Link = |host| Ipv4Addr::new(10, 0, 0, host).to_ipv6_mapped().into();
+    assert!(connects(mapped, (node, WEB), (peer, WEB, 5001)));
+    assert!(!connects(mapped, (node, CLOSED), (peer, WEB, 5001)), "through an IPv6 socket");
+    client.write_all(b"x").unwrap();
+    assert!(accepted.read_exact(&mut [0]).is_err(), "a connection from before goes on");
+
+    assert_eq!([reaches(CLOSED, 4001), reaches(RESOLVER, 5001), reaches(ROOT, 5001)], [[true; 2]; 3]);
+    assert!(connects(|_| Ipv4Addr::LOCALHOST.into(), (node, CLOSED), (node, CLOSED, 5001)), "on loopback");
+    assert!(connects(PUBLIC[0], (node, CLOSED), (peer, ROOT, 5001)), "outside");
+    assert!(connects(MESH, (peer, CLOSED), (node, CLOSED, 5001)), "as a server");
 }

@@ -30,9 +30,10 @@ const SECRET_VARIABLES_MAX: usize = 1024;
 pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<PolicyError>> {
     let mut raw: raw::File = deserialize(file, text)?;
     let mut report = Report::new(file, text);
+    let has_implied_data = crate::volumes::imply_data(&mut raw);
     let job = Job::check(&mut report, &raw);
     let (name, tls, https) = (raw.name.span(), raw.tls.take(), raw.https.take());
-    let mut spec = spec(&mut report, raw, job, sets);
+    let mut spec = spec(&mut report, raw, job, has_implied_data, sets);
     if spec.network.is_some() && spec.namespaces.net {
         report.add(name.clone(), "[network] and `net` in [namespaces] exclude each other");
     }
@@ -48,10 +49,17 @@ pub(crate) fn policy(file: &str, text: &str, sets: &Sets) -> Result<Policy, Vec<
     report.finish().map(|()| Policy(spec))
 }
 
-fn spec(report: &mut Report<'_>, raw: raw::File, job: Option<Job>, sets: &Sets) -> Spec {
+fn spec(
+    report: &mut Report<'_>,
+    raw: raw::File,
+    job: Option<Job>,
+    has_implied_data: bool,
+    sets: &Sets,
+) -> Spec {
     let root = OwnRoot::check(report, &raw);
     let steps = StepOptions::check(report, &raw);
     let state = State::check(report, &raw);
+    let instances = crate::Instances::check(report, &raw);
     let backup_programs = BackupPrograms::check(report, &raw);
     let tasks = crate::Task::check(report, &raw);
     let network = Network::check(report, &raw);
@@ -61,6 +69,8 @@ fn spec(report: &mut Report<'_>, raw: raw::File, job: Option<Job>, sets: &Sets) 
     let name = service_name(report, "name", &raw.name);
     let filesystem = filesystem::filesystem(report, &raw.filesystem);
     let has_data = !filesystem.writable.is_empty();
+    let is_deployed = raw.root.as_ref().is_some_and(RawRoot::is_image);
+    let is_name = if is_deployed { is_image_variable_name } else { is_variable_name };
     let (uid, gid) = user(report, &raw.user);
     let binary = binary(report, &raw, &filesystem.writable);
     let copies_files = raw.backup.as_ref().is_some_and(|backup| backup.format == crate::BackupFormat::Files);
@@ -77,7 +87,7 @@ fn spec(report: &mut Report<'_>, raw: raw::File, job: Option<Job>, sets: &Sets) 
         args: bounded(report, &raw.arguments, "arguments")
             .map(|text| template(report, text, has_data))
             .collect(),
-        env: environment(report, &raw.environment, &raw.secret_environment, has_data),
+        env: environment(report, &raw.environment, &raw.secret_environment, has_data, is_name),
         hostname: match &raw.hostname {
             Some(hostname) => service_name(report, "hostname", hostname),
             None => name.clone(),
@@ -110,10 +120,12 @@ fn spec(report: &mut Report<'_>, raw: raw::File, job: Option<Job>, sets: &Sets) 
         https: None,
         network,
         is_disposable: raw.filesystem.disposable.unwrap_or(false) || state == Some(State::Stateless),
+        has_implied_data,
         root,
         steps,
         job,
         state,
+        instances,
         backup_programs,
         tasks,
     }
@@ -154,11 +166,18 @@ fn user(report: &mut Report<'_>, user: &Spanned<raw::User>) -> (u32, u32) {
     (uid, user.get_ref().gid.as_ref().map_or(uid, |gid| id("gid", gid)))
 }
 
-/// Returns whether a profile can set this environment variable. Those with `LD_` would steer the dynamic loader.
+/// Returns whether every profile can set this environment variable. Those with `LD_` would steer the dynamic loader.
 pub fn is_variable_name(name: &str) -> bool {
     name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
         && name.bytes().next().is_some_and(|b| !b.is_ascii_digit())
         && !name.starts_with("LD_")
+}
+
+/// Returns whether the profile of a deployed image can set this environment variable. Applications read names such as
+/// `discovery.type`. Those with `LD_` add no right: the loader is the image's own and runs inside the sandbox, and the
+/// image's `ENV` can set them too.
+pub fn is_image_variable_name(name: &str) -> bool {
+    !name.is_empty() && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b))
 }
 
 fn environment(
@@ -166,6 +185,7 @@ fn environment(
     entries: &BTreeMap<Spanned<String>, Spanned<String>>,
     secrets: &BTreeMap<Spanned<String>, Spanned<String>>,
     has_data: bool,
+    is_name: fn(&str) -> bool,
 ) -> BTreeMap<String, Template> {
     let mut environment = BTreeMap::new();
     if let Some(extra) = secrets.keys().nth(SECRET_VARIABLES_MAX) {
@@ -176,7 +196,7 @@ fn environment(
         plain.chain(secrets.iter().take(SECRET_VARIABLES_MAX).map(|entry| (entry, true)))
     {
         let text = name.get_ref();
-        if !is_variable_name(text) {
+        if !is_name(text) {
             report.add(name.span(), format!("`{text}` cannot be an environment variable here"));
         }
         let value = match is_secret {

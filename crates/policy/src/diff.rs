@@ -85,12 +85,14 @@ pub fn diff(old: &Policy, new: &Policy) -> Vec<Change> {
         seccomp,
         // It only silences a warning.
         is_disposable: _,
+        has_implied_data: _,
         // `surroundings` compares these.
         network: _,
         root: _,
         steps: _,
         job: _,
         state: _,
+        instances: _,
         backup_programs: _,
         tasks: _,
     } = &**new;
@@ -220,6 +222,9 @@ fn surroundings(changes: &mut Changes, old: &Policy, new: &Policy) {
     }
     let kind = |state: Option<crate::State>| state.map_or("not declared", crate::State::name);
     changes.changed("state", kind(old.declared_state()), kind(*state));
+    let count =
+        |policy: &Policy| policy.instance_count().map_or_else(|| "all".to_owned(), |it| it.to_string());
+    changes.changed("instances", &count(old), &count(new));
     let programs =
         |it: Option<&crate::BackupPrograms>| it.map_or_else(|| "none".to_owned(), ToString::to_string);
     changes.changed("backup programs", &programs(old.backup_programs()), &programs(backup_programs.as_ref()));

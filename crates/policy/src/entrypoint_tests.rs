@@ -49,7 +49,6 @@ fn a_profile_overrides_an_image_as_docker_run_does() {
 fn keys_that_contradict_each_other_are_refused() {
     for (lines, why) in [
         (&["root.folder = 'a'"][..], "either a `folder` or an `image`"),
-        (&["root.volumes = ['/data']"], "there is none"),
         (&[DATA, "root.volumes = ['/opt']"], "overlaps `/opt/data`"),
         (&[DATA, "root.volumes = ['/a']", "root.temporary = ['/a/b']"], "overlaps `/a`"),
         (&["root.temporary = ['/etc']"], "overlaps `/etc/"),
@@ -107,4 +106,17 @@ fn a_secret_variable_is_filled_only_with_the_secrets() {
     let filled = policy.expand_secret_env(&variables(), &common);
     assert!(filled[0].starts_with("KEY=") && filled[0].len() > 32);
     assert_eq!([&**filled[1], &**filled[2]], ["TOKEN=a b", "URL=x:c@y"]);
+}
+
+#[test]
+fn only_an_image_has_variables_with_dots_dashes_or_the_loaders_prefix() {
+    for name in ["discovery.type", "ACCESS-TOKEN", "LD_SDK_KEY", "LD_PRELOAD", "2FA_KEY"] {
+        let line = format!("environment = {{ '{name}' = 'a' }}");
+        assert_eq!(deployed(&[&line]).expand_env(&variables()), [(name.to_owned(), "a".to_owned())]);
+        assert!(parse(&["binary = '/a'", &line]).unwrap_err().contains("cannot be an environment variable"));
+    }
+    for name in ["", "a=b", "a b", "a\\u0000"] {
+        let line = format!("environment = {{ \"{name}\" = 'a' }}");
+        assert!(parse(&["root.image = true", &line]).unwrap_err().contains("cannot be an environment"));
+    }
 }

@@ -39,7 +39,7 @@ pub fn explain(policy: &Policy) -> Vec<Section> {
         |title, lines: Vec<String>| Section { title, lines: lines.into_iter().map(Line::plain).collect() };
     let mut sections = vec![
         plain("Program", [program(policy), additions(policy)].concat()),
-        plain("Life", life(spec)),
+        plain("Life", life(policy)),
         plain("Files", rights::files(policy)),
         plain("Network", rights::network(policy)),
         plain("Rights", rights::rights(spec)),
@@ -52,6 +52,7 @@ pub fn explain(policy: &Policy) -> Vec<Section> {
 fn additions(policy: &Policy) -> Vec<String> {
     let mut lines = Vec::from_iter(policy.job().map(|job| format!("as a job that {job}")));
     lines.extend(policy.declared_state().map(|state| format!("with the state `{}`", state.name())));
+    lines.extend(policy.instance_count().map(|count| format!("on {count} of its nodes at a time")));
     lines.extend(policy.backup_programs().map(|programs| format!("with data that is {programs}")));
     lines.extend(policy.tasks().iter().map(|task| format!("with a task: {task}")));
     lines.extend(policy.credentials().iter().map(|name| format!("with the credential {name}")));
@@ -100,7 +101,8 @@ fn shell_word(text: &str) -> String {
     if shown.is_empty() || shown.contains(' ') { format!("'{shown}'") } else { shown }
 }
 
-fn life(spec: &Spec) -> Vec<String> {
+fn life(policy: &Policy) -> Vec<String> {
+    let spec: &Spec = policy;
     let mut lines = Vec::new();
     if spec.name == "gateway" && spec.after == ["registry"] {
         // The agent makes this exception, so that a node without a quorum still answers its operators.
@@ -134,15 +136,7 @@ fn life(spec: &Spec) -> Vec<String> {
             lines.push(format!("is recovered from {} when removed nodes cost it its quorum", raft.file));
         }
     }
-    lines.push(match &spec.readiness {
-        Readiness::None => "is ready as soon as it starts".to_owned(),
-        Readiness::Probe { probe, timeout } => {
-            format!("is ready when {}; the start fails after {}", answers(probe), time(*timeout))
-        }
-        Readiness::Notify { timeout } => {
-            format!("is ready when it reports so (sd_notify); the start fails after {}", time(*timeout))
-        }
-    });
+    lines.extend(readiness(policy));
     if let Some(Liveness { probe, interval, timeout, failures }) = &spec.liveness {
         let question = format!("probed every {}: {}", time(*interval), answers(probe));
         lines.push(format!(
@@ -166,6 +160,32 @@ fn life(spec: &Spec) -> Vec<String> {
         "is stopped by {signal}, and killed with all its children {} later",
         time(spec.stop.grace)
     ));
+    lines
+}
+
+fn readiness(policy: &Policy) -> Vec<String> {
+    let mut lines = Vec::new();
+    match &policy.readiness {
+        Readiness::None if policy.probe_task().is_some() || policy.probed_site().is_some() => {}
+        Readiness::None => lines.push("is ready as soon as it starts".to_owned()),
+        Readiness::Probe { probe, timeout } => {
+            lines.push(format!("is ready when {}; the start fails after {}", answers(probe), time(*timeout)));
+        }
+        Readiness::Notify { timeout } => {
+            lines.push(format!(
+                "is ready when it reports so (sd_notify); the start fails after {}",
+                time(*timeout)
+            ));
+        }
+    }
+    if let Some(task) = policy.probe_task() {
+        lines.push(format!("is ready only while its task {} succeeds", task.name));
+    }
+    if let Some((name, port)) = policy.probed_site() {
+        lines.push(format!(
+            "is asked for / at port {port} with Host {name}; a 5xx or no answer fails a new version"
+        ));
+    }
     lines
 }
 

@@ -45,10 +45,11 @@ pub(crate) struct RawRoot {
     /// Lets it execute every file that it sees, also scripts and what it has written. Default false.
     #[serde(default)]
     execute_all: bool,
-    /// Folders that are kept with its data, in ${data}/volumes. They begin with what the root has there.
+    /// Folders that are kept with its data, in ${data}/volumes. They begin with what the root has there. Without
+    /// `writable` they imply that folder, `state = "one-copy"` and a backup of its files.
     #[serde(default)]
     #[schemars(length(max = 16), inner(regex(pattern = "^/.")))]
-    volumes: Vec<Spanned<String>>,
+    pub(crate) volumes: Vec<Spanned<String>>,
     /// Folders in memory, each as large as /tmp. At every start they have what the root has there.
     #[serde(default)]
     #[schemars(length(max = 16), inner(regex(pattern = "^/.")))]
@@ -75,9 +76,6 @@ impl RawRoot {
         taken.extend(self.omit.iter().map(|it| it.get_ref().into()));
         let notifies = file.readiness.as_ref().is_some_and(|it| it.get_ref().notify.is_some());
         taken.extend(notifies.then(|| Path::new(RUN).join("notify")));
-        if let Some(first) = self.volumes.first().filter(|_| file.filesystem.writable.is_empty()) {
-            report.add(first.span(), "`volumes` are kept in the first writable path, and there is none");
-        }
         // An unfinished step is undone only if it began in an empty folder.
         let mut results = file.prepare.iter().filter_map(|step| step.get_ref().unless_exists.as_ref());
         if let Some(text) = results.next().filter(|_| !self.volumes.is_empty()) {

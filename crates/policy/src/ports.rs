@@ -133,7 +133,7 @@ impl Policy {
 
     /// Returns whether its next process can start beside the one that serves visitors.
     pub fn overlaps(&self) -> bool {
-        let has_volumes = self.own_root().is_some_and(|root| !root.volumes.is_empty());
+        let has_volumes = !self.volumes().is_empty();
         self.network().is_some()
             && self.public_port().is_some()
             && self.state() == State::Stateless
@@ -178,7 +178,7 @@ impl Policy {
     }
 
     /// One sentence for each way in from outside the mesh, and each way out.
-    pub(crate) fn openings(&self) -> Vec<String> {
+    pub fn openings(&self) -> Vec<String> {
         let mut lines = self.firewall.in_words();
         lines.extend(self.network().into_iter().flat_map(Network::in_words));
         if let Some(Tls { names, port, proxy_protocol }) = self.tls() {

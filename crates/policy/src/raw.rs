@@ -64,6 +64,8 @@ pub(crate) struct File {
     pub after: Vec<Text>,
     /// What kind of data it has. Without this field, [cluster] or [backup] decide, and no instance is kept from running.
     pub state: Option<Spanned<crate::State>>,
+    /// On how many of its nodes a deployed image without data runs. Default "all".
+    pub instances: Option<Spanned<crate::Instances>>,
     /// Who it runs as.
     pub user: Spanned<User>,
     /// A folder that is its whole file system, with its own C library, interpreter and helper programs.
@@ -292,7 +294,7 @@ pub(crate) struct Landlock {
     /// TCP ports it may listen on; without this field any.
     #[schemars(length(max = 256), inner(range(min = 1, max = 65_535)))]
     pub tcp_bind: Option<Vec<Spanned<i64>>>,
-    /// TCP ports it may connect to; without this field any.
+    /// TCP ports it may connect to; without this field any but those of Olric, IPFS and ipfs-cluster.
     #[schemars(length(max = 256), inner(range(min = 1, max = 65_535)))]
     pub tcp_connect: Option<Vec<Spanned<i64>>>,
 }

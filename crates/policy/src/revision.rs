@@ -127,6 +127,7 @@ fn spec(old: &Policy, new: &Policy) -> Class {
             stop: stop(&old.stop, &new.stop),
             reload: Owner,
             state: Fixed("`state`"),
+            instances: Owner,
             backup_programs: optional(BACKUP, &old.backup_programs, &new.backup_programs, backup_programs),
             root: optional(ROOT_FILES, &old.root, &new.root, root),
             job: optional(Fixed("the presence of [job]"), &old.job, &new.job, job),
@@ -136,6 +137,7 @@ fn spec(old: &Policy, new: &Policy) -> Class {
             steps: list(Signers, &old.steps, &new.steps, step),
             tasks: tasks(&old.tasks, &new.tasks),
             is_disposable: Owner,
+            has_implied_data: Owner,
         }
     )
 }

@@ -58,10 +58,12 @@ pub struct Spec {
     pub(crate) https: Option<Https>,
     pub(crate) network: Option<Network>,
     pub(crate) is_disposable: bool,
+    pub(crate) has_implied_data: bool,
     pub(crate) root: Option<OwnRoot>,
     pub(crate) steps: Vec<StepOptions>,
     pub(crate) job: Option<Job>,
     pub(crate) state: Option<State>,
+    pub(crate) instances: Option<crate::Instances>,
     pub(crate) backup_programs: Option<BackupPrograms>,
     pub(crate) tasks: Vec<Task>,
 }

@@ -209,7 +209,16 @@ impl Template {
         })
     }
 
-    pub(crate) fn is_secret(&self) -> bool {
+    /// Returns the text that it stands for, unless it has a variable or a credential.
+    pub fn literal(&self) -> Option<&str> {
+        match &self.pieces[..] {
+            [] => Some(""),
+            [Piece::Text(text)] => Some(text),
+            _ => None,
+        }
+    }
+
+    pub fn is_secret(&self) -> bool {
         self.variables().any(Variable::is_private) || self.credentials().next().is_some()
     }
 

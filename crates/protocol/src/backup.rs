@@ -62,7 +62,7 @@ pub struct Backup {
 }
 
 /// Of a [`Dump`] as JSON. That of 250 nodes has about 1 MiB.
-pub const DUMP_LIMIT_BYTES: u64 = 8 << 20;
+pub const DUMP_LIMIT_BYTES: u64 = 16 << 20;
 
 /// The rows of a registry.
 #[derive(Serialize, Deserialize, JsonSchema)]

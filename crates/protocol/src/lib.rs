@@ -27,6 +27,7 @@ pub mod invite;
 pub mod keys;
 pub mod logs;
 pub mod mesh_control;
+pub mod metrics;
 pub mod node_key;
 pub mod owner;
 pub mod peers;

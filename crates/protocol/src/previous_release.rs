@@ -5,7 +5,7 @@
 //! * `began_with_record` in a node's record of finalizing;
 //! * `was_finalized` in the backup schedule, and the gateway's `registry/previous_release.rs`;
 //! * a task's `Schedule::in_previous_release`, and the gateway's `skip_previous_times`;
-//! * the empty table of declarations in the settings.
+//! * the empty table of declarations in the settings, and `reads_records` in a node's report of its statements.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

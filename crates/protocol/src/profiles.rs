@@ -38,17 +38,30 @@ impl ReleaseProfile {
 pub struct ProfileInUse {
     /// The revision of the settings that `change` is about.
     pub sequence: u64,
+    /// Likewise, the revision of the application's record, or 0 if it has none.
+    pub record: u64,
     pub change: ProfileChange,
-    /// False if the settings place the service on other nodes.
+    /// False if the settings place the service on other nodes, or this node is a standby.
     pub run: bool,
+    /// True if the settings place the service on this node, and it has none of the instances now.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_standby: bool,
+    /// The number of instances in the profile. Absent if the service runs on all its nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub instances: Option<u8>,
     /// `audit` or `enforce`.
     pub mode: String,
     /// The first 12 digits of the revised profile's SHA-256; null for the release's profile.
     pub revision: Option<String>,
     /// SHA-256 of the release's profile.
     pub base: String,
+    /// SHA-256 of the manifest of the deployed image that the service uses on this node. Absent if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<String>,
     /// Why the node waits, has reverted or refuses, or why it ignores a revision.
     pub detail: Option<String>,
+    /// True if the node is to run a deployed service, and the image of its last version has not passed its trial there.
+    pub is_behind: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -68,6 +81,13 @@ pub enum ProfileChange {
     #[default]
     #[serde(other)]
     Waiting,
+}
+
+impl ProfileInUse {
+    /// Returns a number that rises with each revision of the settings and of the service's own record.
+    pub fn revision_sum(&self) -> u64 {
+        self.sequence.saturating_add(self.record)
+    }
 }
 
 impl ProfileChange {

@@ -22,7 +22,8 @@ use crate::replicas::{AGENT_COMPARE_PATH, AGENT_REPLICAS_PATH};
 use crate::rotation::{AGENT_COMMIT_PATH, AGENT_GRANT_PATH};
 use crate::service_data::AGENT_MOVE_PATH;
 use crate::statement::{
-    AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, PROGRESS_PATH, STATEMENT_LIMIT_BYTES, STATEMENTS_LIMIT_BYTES,
+    AGENT_STATEMENT_PATH, AGENT_STATEMENTS_PATH, ALL_SECRETS_LIMIT_BYTES, PROGRESS_PATH,
+    STATEMENTS_LIMIT_BYTES,
 };
 use crate::tasks::{AGENT_TASK_OUTPUT_PATH, AGENT_TASKS_PATH};
 use crate::update::{AGENT_ROLLBACK_PATH, RELEASE_PORT};
@@ -154,6 +155,12 @@ pub const PROFILE: Route = peer("GET", "/profiles/{service}").limits(3, 1);
 pub const READINESS: Route = peer("GET", "/readiness").limits(2, 16);
 /// 256 services take 35 kB.
 pub const SERVING: Route = peer("GET", "/serving").limits(3, 64);
+/// 256 services take 40 kB. A dead node delays each poll by this timeout.
+pub const INSTANCES: Route = peer("GET", "/instances").limits(2, 64);
+pub const REGRESSION: Route = peer("POST", "/regression/{service}")
+    .proof("the caller's mesh address, which must be in the control plane")
+    .changes("fails the service's trial on that node")
+    .limits(2, 1);
 /// A stamp names up to 256 services.
 pub const STAMP: Route = peer("POST", "/stamp")
     .proof("the caller's mesh address; the caller verifies its own MAC on the reply")
@@ -167,7 +174,7 @@ pub const WAKE: Route = peer("POST", "/grant/{node_id}").changes("when the node 
 pub const CREDENTIALS: Route = peer("POST", "/credentials")
     .proof("as for a grant; the caller gets the credentials of its services, sealed to its volume")
     .changes("notes a proof that the caller has the current secrets")
-    .limits(10, (2 * STATEMENT_LIMIT_BYTES) >> 10);
+    .limits(10, (4 * ALL_SECRETS_LIMIT_BYTES + (1 << 20)) >> 10);
 /// The reply is one pack of files.
 pub const IMAGE_FILES: Route = peer("POST", "/images/{service}")
     .proof("the caller's mesh address, which must be in the control plane or run the service")
@@ -190,6 +197,8 @@ pub const ALL: &[Route] = {
         PROFILE,
         READINESS,
         SERVING,
+        INSTANCES,
+        REGRESSION,
         STAMP,
         GRANT,
         WAKE,

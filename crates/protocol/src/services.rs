@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -154,12 +155,35 @@ pub struct HealthReply {
     /// How many connections to public names it has recently closed for lack of room.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub visitors_cut: usize,
+    /// By service. It has only those whose requests fail often enough for an alarm.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub failing: BTreeMap<String, RecentRequests>,
+}
+
+/// The requests that one gateway has had for one service in the last five minutes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecentRequests {
+    pub total: u64,
+    /// Those that got a 5xx, from the service or from the gateway.
+    pub failed: u64,
 }
 
 impl HealthReply {
     pub fn new(visitors_cut: usize) -> Self {
-        Self { status: "ok".into(), visitors_cut }
+        Self { status: "ok".into(), visitors_cut, failing: BTreeMap::new() }
     }
+}
+
+/// What a gateway tells a node whose instance has begun to fail a kind of request that it served before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Regression {
+    /// Such as `GET /item/*`.
+    pub route: String,
+    /// That of the last response.
+    pub status: u16,
+    pub began_ago: Duration,
+    /// If not, one request has failed so far.
+    pub is_lasting: bool,
 }
 
 fn is_zero(count: &usize) -> bool {

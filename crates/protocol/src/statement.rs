@@ -18,13 +18,16 @@ pub const STATEMENT_PATH: &str = "/v1/cluster/statement";
 pub const STATEMENTS_PATH: &str = "/v1/cluster/statements";
 /// `POST` returns [`ClusterStatements`] with secrets.
 pub const STATEMENT_SECRETS_PATH: &str = "/v1/cluster/statements/secrets";
+/// With an application's name in this header, both leave out the other applications' records, if it has one itself.
+pub const APPLICATION_HEADER: &str = "orama-application";
 /// `GET` returns [`SettingsHistory`].
 pub const SETTINGS_HISTORY_PATH: &str = "/v1/cluster/settings/history";
 /// `GET` on the port of releases returns [`Progress`].
 pub(crate) const PROGRESS_PATH: &str = "/settings";
 /// `POST` takes an [`OwnerStatement`].
 pub const AGENT_STATEMENT_PATH: &str = "/v1/agent/statement";
-/// `GET` returns [`NodeStatements`]; with `?full=true` it includes the statements.
+/// `GET` returns [`NodeStatements`]; with `?full=true` it includes the statements other than records, and with
+/// `?kind=KIND` that one.
 pub const AGENT_STATEMENTS_PATH: &str = "/v1/agent/statements";
 
 /// Longest body, bytes: settings with a static address for each of 250 nodes, and 64 declared services.
@@ -37,10 +40,27 @@ pub const PUBLIC_STATEMENT_LIMIT_BYTES: usize = 2 * STATEMENT_BODY_LIMIT_BYTES +
 pub const STATEMENT_LIMIT_BYTES: usize = PUBLIC_STATEMENT_LIMIT_BYTES + 2 * SECRET_LIMIT_BYTES;
 /// Longest list of statements or of revisions as JSON, bytes. Only the settings come near the limits above.
 pub const STATEMENTS_LIMIT_BYTES: usize = REVISIONS_MAX * PUBLIC_STATEMENT_LIMIT_BYTES;
-/// Most kinds that a node or gateway stores, known to it or not.
+/// Most kinds that a node or gateway stores besides the records, known to it or not.
 pub const KINDS_MAX: usize = 32;
+/// Most records, those of removed applications included. A change of owner must list them all.
+pub const RECORDS_MAX: usize = 500;
+/// Most services of a node: 250 declared ones, and those of its release.
+pub const NODE_SERVICES_MAX: usize = 320;
+/// Longest secrets of the settings and all records together, bytes.
+pub const ALL_SECRETS_LIMIT_BYTES: usize = 2 * 1024 * 1024;
+/// An application's record is a statement whose kind is this prefix and the application's name.
+pub const RECORD_PREFIX: &str = "application.";
 /// Revisions of the settings that a gateway keeps. At their largest they fit into one response.
 pub const REVISIONS_MAX: usize = 15;
+
+pub fn record_kind(application: &str) -> String {
+    format!("{RECORD_PREFIX}{application}")
+}
+
+/// Returns the application's name, if this is the kind of a record.
+pub fn record_name(kind: &str) -> Option<&str> {
+    kind.strip_prefix(RECORD_PREFIX)
+}
 
 /// What a statement of one kind says. It is written as TOML, so it must be a struct or a map.
 pub trait Body: Serialize + DeserializeOwned {
@@ -121,6 +141,8 @@ pub struct NodeStatements {
     pub profiles: BTreeMap<String, ProfileInUse>,
     pub release: Option<NodeRelease>,
     pub secrets: Option<crate::rotation::NodeSecrets>,
+    /// False on release 0.6, which knows no applications' records.
+    pub reads_records: bool,
 }
 
 /// The values that differ from node to node, with all layers applied.
@@ -195,6 +217,15 @@ pub struct ClusterStatements {
 impl ClusterStatements {
     pub fn latest(&self, kind: &str) -> Option<&OwnerStatement> {
         self.statements.iter().find(|statement| statement.kind == kind)
+    }
+
+    /// Returns whether no node can return to release 0.6 any more, so that records and newer keys may be signed.
+    pub fn has_finalized_records(&self) -> bool {
+        let is_final = |node: &NodeStatements| {
+            node.reads_records && node.release.as_ref().is_some_and(|it| it.finalized)
+        };
+        self.statements.iter().any(|statement| record_name(&statement.kind).is_some())
+            || !self.nodes.is_empty() && self.nodes.values().all(is_final)
     }
 
     /// Which nodes have this statement.

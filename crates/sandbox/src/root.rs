@@ -270,6 +270,28 @@ impl View {
         [Ok((tmp, c"/tmp".into()))].into_iter().chain(others).collect()
     }
 
+    /// Like [`Self::build_temporary`], with the folders that a running start of this view has. Only for the spawning thread.
+    pub(crate) fn share_temporary(
+        &self,
+        pidfd: BorrowedFd<'_>,
+    ) -> Result<Vec<(OwnedFd, CString)>, SpawnError> {
+        // The kernel copies only mounts of the caller's own namespace.
+        let _away = crate::template::enter_namespace_of(pidfd).map_err(|source| {
+            SpawnError::parent(Stage::ShowPath, Some("/tmp of the running service".into()), source)
+        })?;
+        let share = |place: &Path| -> io::Result<(OwnedFd, CString)> {
+            let mount = sys::clone_mount(sys::open_path(place, true)?.as_fd())?;
+            Ok((mount, CString::new(place.as_os_str().as_bytes())?))
+        };
+        let places = [Path::new("/tmp")].into_iter().chain(self.temporary.iter().map(PathBuf::as_path));
+        let shared = places.map(|place| {
+            share(place).map_err(|error| {
+                SpawnError::parent(Stage::ShowPath, Some(place.display().to_string()), error)
+            })
+        });
+        shared.collect()
+    }
+
     /// The places of [`Root::mounts`], relative to the new root and in the same order.
     pub(crate) fn places(&self) -> impl Iterator<Item = &CStr> {
         self.shown.iter().map(|shown| shown.place.as_c_str()).chain([c"dev"])

@@ -6,7 +6,7 @@
 use std::ffi::{CString, c_char, c_void};
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Sender, channel};
@@ -65,6 +65,16 @@ pub(crate) fn on_spawner<T: Send>(job: impl FnOnce() -> T + Send) -> Result<T, S
 
 /// Starts the service; see [`Prepared::spawn`].
 pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Result<Running, SpawnError> {
+    start_beside(prepared, argv, given, None)
+}
+
+/// Like [`start`]. With the pidfd of a running `service`, the child shares its temporary folders instead of getting new ones.
+pub(crate) fn start_beside(
+    prepared: &Prepared,
+    argv: &[CString],
+    given: Streams,
+    service: Option<BorrowedFd<'_>>,
+) -> Result<Running, SpawnError> {
     let cgroup_failed = |source| {
         SpawnError::parent(Stage::Cgroup, Some(prepared.cgroup.path().display().to_string()), source)
     };
@@ -82,7 +92,10 @@ pub(crate) fn start(prepared: &Prepared, argv: &[CString], given: Streams) -> Re
         *template = Some(Template::build(&prepared.view, prepared.namespaces.pid)?);
     }
     let template = template.as_ref().ok_or_else(nothing)?;
-    let temporary = prepared.view.build_temporary()?;
+    let temporary = match service {
+        Some(pidfd) => prepared.view.share_temporary(pidfd)?,
+        None => prepared.view.build_temporary()?,
+    };
     let programs = open_programs(prepared, template)?;
     let programs = programs.iter().map(|(program, is_file)| (program.as_fd(), Rights::Execute, *is_file));
     let domain = prepared

@@ -6,7 +6,7 @@
 use std::ffi::CStr;
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::OnceLock;
 
@@ -62,6 +62,13 @@ impl Drop for Away {
         // Where it is now there is next to nothing: if this fails, every later start fails to find its paths.
         let _later_starts_fail = back();
     }
+}
+
+/// Takes the thread into the mount namespace of a running process, at its root, until the result is dropped.
+pub(crate) fn enter_namespace_of(pidfd: BorrowedFd<'_>) -> io::Result<Away> {
+    let away = Away(home()?);
+    setns(pidfd, CloneFlags::CLONE_NEWNS)?;
+    Ok(away)
 }
 
 impl Template {

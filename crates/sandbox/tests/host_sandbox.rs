@@ -9,6 +9,8 @@ mod grants;
 mod limits;
 #[path = "host_sandbox/own_root.rs"]
 mod own_root;
+#[path = "host_sandbox/probe_task.rs"]
+mod probe_task;
 #[path = "host_sandbox/rig.rs"]
 mod rig;
 #[path = "host_sandbox/starting.rs"]

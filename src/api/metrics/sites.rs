@@ -14,8 +14,9 @@ const ANSWER_LIMIT_BYTES: usize = 256 << 10;
 
 /// The text is empty on a node without such a service, and while its gateway does not answer.
 pub async fn render(sources: &Sources, facts: &Facts) -> String {
-    let is_site = |name: &str| facts.profiles.policy(name).is_some_and(|policy| policy.https().is_some());
-    let has_sites = facts.profiles.policies().iter().any(|policy| is_site(&policy.name));
+    let policies = facts.profiles.policies();
+    let sites = Vec::from_iter(policies.iter().filter(|it| it.https().is_some()).map(|it| &it.name));
+    let has_sites = !sites.is_empty();
     let asked = async {
         let url = format!("http://{}{TRAFFIC_PATH}", sources.gateway_address.as_ref().filter(|_| has_sites)?);
         let mut response =
@@ -23,8 +24,9 @@ pub async fn render(sources: &Sources, facts: &Facts) -> String {
         response.json::<BTreeMap<String, SiteTraffic>>().limit(ANSWER_LIMIT_BYTES).await.ok()
     };
     let Ok(Some(mut traffic)) = tokio::time::timeout(ANSWER_LIMIT, asked).await else { return String::new() };
-    traffic.retain(|name, _| is_site(name));
-    text_of(&traffic)
+    // A counter that appeared only with its first request would hide that request from `rate()`.
+    let counted = |name: &String| (name.clone(), traffic.remove(name).unwrap_or_default());
+    text_of(&sites.into_iter().map(counted).collect())
 }
 
 fn text_of(traffic: &BTreeMap<String, SiteTraffic>) -> String {

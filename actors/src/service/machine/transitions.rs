@@ -58,12 +58,37 @@ impl State {
     pub(super) fn await_ready(&mut self, rules: &Rules) -> Vec<Action> {
         self.phase = Phase::Starting;
         self.reason = "not ready yet".into();
+        self.last_answer = None;
+        self.has_progressed = false;
         let mut actions = vec![Action::AwaitReady];
         match rules.ready_within {
             Some(after) => actions.push(self.set_timer(after)),
             None => self.timer += 1,
         }
         actions
+    }
+
+    pub(super) fn note_answer(&mut self, why: String) -> Vec<Action> {
+        self.reason = format!("not ready yet: {why}");
+        self.last_answer = Some(why);
+        Vec::new()
+    }
+
+    pub(super) fn renew_timeout(&mut self, rules: &Rules) -> Vec<Action> {
+        self.has_progressed = true;
+        rules.ready_within.map(|after| self.set_timer(after)).into_iter().collect()
+    }
+
+    fn describe_timeout(&self, rules: &Rules) -> String {
+        let late = match rules.ready_within.map(|limit| limit.as_secs()) {
+            Some(seconds) if self.has_progressed => format!("not ready {seconds} s after its last progress"),
+            Some(seconds) => format!("not ready within {seconds} s"),
+            None => "not ready".to_owned(),
+        };
+        match &self.last_answer {
+            Some(answer) => format!("{late}: {answer}"),
+            None => late,
+        }
     }
 
     pub(super) fn adopt(
@@ -193,10 +218,7 @@ impl State {
                 self.back_off(rules, why, now, jitter)
             }
             Phase::Starting => {
-                let why = match rules.ready_within {
-                    Some(limit) => format!("not ready within {} s", limit.as_secs()),
-                    None => "not ready".to_owned(),
-                };
+                let why = self.describe_timeout(rules);
                 self.back_off(rules, why, now, jitter)
             }
             Phase::Stopping => {

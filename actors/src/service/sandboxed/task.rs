@@ -47,7 +47,9 @@ impl SandboxLauncher {
             )
         };
         let (image, common) = (image.transpose()?, policy.needs_secrets().then(secrets).transpose()?);
-        let side = inputs.states.instances(&policy.name).serving;
+        self.first_starts.note(policy);
+        let instances = inputs.states.instances(&policy.name);
+        let side = if launch.probed.is_some() { instances.newest } else { instances.serving };
         let fitted =
             lock(&self.limits).fitted(policy, &launch.policy).with_hostname(side.name(&policy.hostname));
         let variables = inputs.node.variables().ok_or_else(|| failed("the node is not enrolled yet"))?;
@@ -67,7 +69,11 @@ impl SandboxLauncher {
             lock(&self.limits).limit_disk(policy).map_err(|error| chain(&error))?;
         }
         hand_over_pipes([&stdout, &stderr], policy)?;
-        let running = prepared.spawn_task(stdout, stderr).map_err(|error| chain(&error))?;
+        let running = match &launch.probed {
+            Some(service) => prepared.spawn_probe(service.pidfd(), stdout, stderr),
+            None => prepared.spawn_task(stdout, stderr),
+        };
+        let running = running.map_err(|error| chain(&error))?;
         let mask = common.as_ref().map(|common| Mask::of(policy, &variables, common));
         let mut child = self.watched(policy, Ready { prepared, network, mask, joins: None }, running);
         child._task = Some(cgroup);

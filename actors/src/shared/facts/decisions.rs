@@ -49,6 +49,10 @@ impl OwnerDecisions {
         *self.0.finalized.borrow()
     }
 
+    pub fn watch_finalized(&self) -> watch::Receiver<bool> {
+        self.0.finalized.subscribe()
+    }
+
     pub(crate) fn publish_finalized(&self, _: Publisher<publisher::Finalize>, finalized: bool) {
         self.0.finalized.send_if_modified(|known| std::mem::replace(known, finalized) != finalized);
     }

@@ -31,6 +31,8 @@ pub(crate) struct Shared {
     pub turn: Arc<tokio::sync::Mutex<()>>,
     /// Wakes the loop, since an upload has begun or ended.
     pub wake: tokio::sync::Notify,
+    /// The upload that has last been found to have all its files, until the loop installs it.
+    pub complete: std::sync::Mutex<Option<(String, Hash)>>,
     /// The space that all images take.
     pub bytes: AtomicU64,
 }

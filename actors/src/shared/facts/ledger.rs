@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use orama_config::settings::Document;
+use orama_config::settings::merged::Merged;
 use orama_config::statement;
-use orama_protocol::statement::{Body, OwnerStatement};
+use orama_protocol::statement::{Body, OwnerStatement, record_name};
 use orama_volume::vault::VaultError;
 use tokio::sync::watch;
 
@@ -39,14 +41,27 @@ pub(crate) struct Ledger {
     pub done: BTreeSet<String>,
     /// Kinds whose file cannot be read.
     pub damaged: BTreeSet<String>,
+    /// What [`Statements::settings`] has made of `held`.
+    pub settings: OnceLock<Result<Arc<Merged>, String>>,
 }
 
 impl Ledger {
+    /// A damaged file is never taken for a missing one: that would remove its applications.
+    fn merge(&self) -> Result<Merged, String> {
+        if self.damaged.contains(Document::KIND) {
+            return Ok(Merged::default());
+        }
+        let mut merged = Merged::of(self.held.values()).map_err(|error| describe(&error))?;
+        merged.awaited.extend(self.damaged.iter().filter_map(|kind| record_name(kind)).map(str::to_owned));
+        Ok(merged)
+    }
+
     pub fn insert(&mut self, Stored { statement, done }: Stored) {
         self.damaged.remove(&statement.kind);
         self.done.remove(&statement.kind);
         self.done.extend(done.then(|| statement.kind.clone()));
         self.held.insert(statement.kind.clone(), statement);
+        self.settings.take();
     }
 }
 
@@ -73,6 +88,12 @@ impl Statements {
     /// Returns the latest statement of this kind as it was signed, with its secret if this node stores it.
     pub fn statement(&self, kind: &str) -> Option<OwnerStatement> {
         self.ledger().held.get(kind).cloned()
+    }
+
+    /// Returns the settings with the applications' records, or why they cannot be read. They are parsed once.
+    pub fn settings(&self) -> Result<Arc<Merged>, String> {
+        let ledger = self.ledger();
+        ledger.settings.get_or_init(|| ledger.merge().map(Arc::new)).clone()
     }
 
     /// Returns the latest statement of kind `B`, or `None` if there is none or this release cannot parse its

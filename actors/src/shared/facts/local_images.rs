@@ -45,6 +45,11 @@ impl LocalImages {
         self.0.profiles.channel().borrow().placement.images.clone()
     }
 
+    /// Returns whether [`Self::deployed`] lacks an application whose record the node is waiting for.
+    pub(crate) fn awaits_record(&self) -> bool {
+        self.0.profiles.channel().borrow().placement.awaits_record
+    }
+
     /// Returns the image that the service starts with, or why it has none. A service that is not deployed needs none.
     pub(crate) fn image_of(&self, service: &str) -> Result<Option<Arc<Installed>>, String> {
         let Some(Root::Deployed(image)) = self.0.profiles.root(service) else {

@@ -98,6 +98,13 @@ impl LocalNode {
         self.0.enrolled_at.get().is_some()
     }
 
+    /// Returns whether `now` has the cluster's members. A cluster's first node is alone until its first list, which
+    /// comes only after its enrollment has waited for services.
+    pub(crate) fn knows_members(&self, now: &NodeFacts) -> bool {
+        now.listed
+            || (self.enrolled_now() && now.identity.as_ref().is_some_and(|own| own.first == Some(true)))
+    }
+
     /// Returns whether the node was enrolled in this boot, at most `limit` ago.
     pub fn enrolled_within(&self, limit: Duration) -> bool {
         self.0.enrolled_at.get().is_some_and(|at| orama_runtime::elapsed(at) <= limit)

@@ -13,6 +13,8 @@ pub(crate) struct Placement {
     pub revision: u64,
     /// The images of each deployed service, oldest first, or `None` if the settings are missing or unreadable.
     pub images: Option<BTreeMap<String, Vec<orama_release::Hash>>>,
+    /// Whether `images` lacks an application because the node cannot use its record yet.
+    pub awaits_record: bool,
     /// For each service: whether it runs on control-plane nodes by default, and the nodes that are exceptions
     /// to that default.
     pub control_plane: BTreeMap<String, (bool, BTreeSet<String>)>,

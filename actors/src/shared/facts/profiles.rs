@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Instant;
 
 use orama_config::settings::credentials::Values;
 use orama_config::settings::services::mode_name;
@@ -13,6 +14,7 @@ use orama_protocol::profiles::{ProfileInUse, ReleaseProfile};
 use orama_protocol::tasks::Verdict;
 use orama_protocol::trials::{Trial, Turn};
 
+use super::allocations::Allocations;
 use super::copies::Copies;
 use super::images::Images;
 use super::instances::Instances;
@@ -30,11 +32,17 @@ pub struct Profiles {
     pub(super) copies: Option<Copies>,
     pub(super) images: Images,
     pub(super) instances: BTreeMap<String, Instances>,
+    pub(super) allocations: Allocations,
+    /// Whether the scheduler has been started, and has yet to publish its first allocations.
+    pub(super) awaits_scheduler: bool,
     pub(super) awaited: BTreeMap<String, Awaited>,
     pub(super) verdicts: Verdicts,
     /// The sources of `placement.workers`.
     pub(super) workers: Layered<BTreeSet<String>>,
     pub(super) turns: BTreeMap<Trial, Turn>,
+    /// The services whose current profile is the new one of a trial that has no outcome yet, each with what
+    /// gateways have reported since.
+    pub(super) on_trial: BTreeMap<String, Failing>,
     /// For each service whose instances are not interchangeable: the node that takes its connections, if any.
     pub(super) serving: BTreeMap<String, Option<String>>,
     /// The services that `serving` has decided about. A declared one that uses unshared data is closed until then.
@@ -52,6 +60,8 @@ pub(super) struct Entry {
     /// The progress of a profile change. `ServiceProfiles::in_use` adds the fields that `active` and the placement
     /// decide.
     pub progress: ProfileInUse,
+    /// Whether the settings have a profile or credentials for it that have not passed their trial here.
+    pub is_profile_behind: bool,
 }
 
 /// One service of the node's list.
@@ -64,8 +74,17 @@ pub(crate) struct Listed {
 impl Entry {
     pub fn new(Listed { release, active, origin }: Listed) -> Self {
         let progress = ProfileInUse { base: release.sha256(), ..ProfileInUse::default() };
-        Self { release, active: Layered::new(active), origin, progress }
+        Self { release, active: Layered::new(active), origin, progress, is_profile_behind: false }
     }
+}
+
+/// The kinds of request that a service has begun to fail.
+#[derive(Clone, Default)]
+pub(crate) struct Failing {
+    /// When the latest began.
+    pub latest: Option<Instant>,
+    /// When the latest one that lasts began, and its description.
+    pub lasting: Option<(Instant, String)>,
 }
 
 pub(crate) type Verdicts = BTreeMap<String, Verdict>;
@@ -99,6 +118,13 @@ impl Active {
 
     pub fn is(&self, other: &Self) -> bool {
         self.root == other.root && self.has_profile_of(other)
+    }
+
+    /// Returns whether a process that was started with `other` needs neither a restart nor a trial.
+    pub fn differs_only_in_instances(&self, other: &Self) -> bool {
+        self.root == other.root
+            && self.credentials == other.credentials
+            && self.policy.differs_only_in_instances(&other.policy)
     }
 
     pub fn has_profile_of(&self, other: &Self) -> bool {
@@ -140,8 +166,26 @@ impl Profiles {
     /// `own_id` is `None` until the node is enrolled.
     pub(super) fn runs_here(&self, own_id: Option<&str>, service: &str) -> bool {
         let is_closed = self.closed_by > 0 && self.has_unshared_data(service);
-        self.placement.retiring.contains(service)
-            || !is_closed && own_id.is_none_or(|own_id| self.runs_on(own_id, service))
+        let is_placed = own_id.is_none_or(|own_id| self.runs_on(own_id, service));
+        self.placement.retiring.contains(service) || is_placed && !is_closed && !self.lacks_instance(service)
+    }
+
+    pub(super) fn instance_count(&self, service: &str) -> Option<u8> {
+        self.services.get(service)?.active.get().policy.instance_count()
+    }
+
+    /// Returns whether the scheduler keeps the service from running here. Without a number of instances it does so only
+    /// after a boot, until it knows that this node has not missed a version.
+    pub(super) fn lacks_instance(&self, service: &str) -> bool {
+        let Some(Active { policy, root, .. }) = self.services.get(service).map(|entry| entry.active.get())
+        else {
+            return false;
+        };
+        match self.allocations.get(service) {
+            Some(allocation) => !allocation.own.state.has_instance(),
+            None if policy.instance_count().is_some() => true,
+            None => self.awaits_scheduler && root.is_deployed() && policy.state() == State::Stateless,
+        }
     }
 
     pub(super) fn has_unshared_data(&self, service: &str) -> bool {

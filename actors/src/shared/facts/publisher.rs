@@ -59,6 +59,23 @@ macro_rules! writers {
 
 // Each is claimed by the module of the same name, or by a child of it.
 writers!(
-    Boot, Custody, Finalize, Held, Homes, Images, Membership, Secrets, Service, Services, Serving, Settings,
-    Statements, Trials, Unlock, Update, Wg
+    Boot,
+    Custody,
+    Finalize,
+    Held,
+    Homes,
+    Images,
+    Membership,
+    Regressions,
+    Scheduler,
+    Secrets,
+    Service,
+    Services,
+    Serving,
+    Settings,
+    Statements,
+    Trials,
+    Unlock,
+    Update,
+    Wg
 );

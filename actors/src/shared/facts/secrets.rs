@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use orama_config::settings::credentials::Values;
 use orama_protocol::rotation::NodeSecrets;
-use orama_protocol::statement::OwnerStatement;
 use orama_wallet::Address;
 use tokio::sync::watch;
 
@@ -67,9 +66,9 @@ impl Secrets {
         self.0.credentials.subscribe()
     }
 
-    pub(crate) fn fetched_credentials(&self, settings: &OwnerStatement) -> BTreeMap<String, Values> {
+    pub(crate) fn fetched_credentials(&self, sha256: &str) -> BTreeMap<String, Values> {
         let (hash, values) = &*self.0.credentials.borrow();
-        if *hash == settings.sha256() { values.clone() } else { BTreeMap::new() }
+        if hash == sha256 { values.clone() } else { BTreeMap::new() }
     }
 
     /// Returns the secret epoch. It falls back on the volume, because services start before the secrets actor

@@ -1,5 +1,6 @@
 //! Which nodes run a service, and which of them takes its connections. The settings actor writes the former, and
-//! `serving` the latter. Changes wake the watchers of the profiles.
+//! `serving` the latter. `scheduler` writes which of them have an instance, if the profile limits their number.
+//! Changes wake the watchers of the profiles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -9,6 +10,7 @@ use orama_config::settings::homes::Home;
 use orama_policy::{Policy, State};
 use orama_protocol::roles::NodeRole;
 
+use super::allocations::{Allocations, InstanceState, VersionElsewhere};
 use super::placement::{Assignment, Holder, Placement, ServingNodes};
 use super::publisher::{self, Publisher};
 use super::{GATEWAY, LocalNode, Member, REGISTRY, ServiceProfiles};
@@ -43,14 +45,53 @@ impl ServicePlacement {
         Self(Arc::new(Inner { node: node.clone(), profiles: profiles.clone() }))
     }
 
+    /// Returns whether the service is placed on that node, which may be only a standby.
     pub fn runs_on(&self, node_id: &str, service: &str) -> bool {
         self.0.profiles.channel().borrow().runs_on(node_id, service)
     }
 
-    /// Returns whether the service is placed on this node, or this node is still leaving its Raft group.
+    /// Returns whether the service is placed on this node and it is no standby, or it is still leaving the Raft group.
     pub fn runs_here(&self, service: &str) -> bool {
         let own_id = self.0.node.variables().map(|own| own.node_id);
         self.0.profiles.channel().borrow().runs_here(own_id.as_deref(), service)
+    }
+
+    /// Returns whether the service is placed on this node, which has none of its instances now.
+    pub(crate) fn is_standby(&self, service: &str) -> bool {
+        let Some(own) = self.0.node.variables() else { return false };
+        let profiles = self.0.profiles.channel().borrow();
+        profiles.lacks_instance(service) && profiles.runs_on(&own.node_id, service)
+    }
+
+    /// Returns whether the service runs on all its nodes, and this one is still asking the others for their version.
+    pub(crate) fn is_asking_for_version(&self, service: &str) -> bool {
+        let can_ask = self.is_standby(service) && self.0.node.get().listed;
+        let profiles = self.0.profiles.channel().borrow();
+        let is_undecided =
+            profiles.allocations.get(service).is_none_or(|it| it.own.state == InstanceState::Claiming);
+        can_ask && is_undecided && profiles.instance_count(service).is_none()
+    }
+
+    pub(crate) fn allocations(&self) -> Allocations {
+        self.0.profiles.channel().borrow().allocations.clone()
+    }
+
+    pub(crate) fn versions_elsewhere(&self) -> BTreeMap<String, VersionElsewhere> {
+        let profiles = self.0.profiles.channel().borrow();
+        profiles.allocations.iter().map(|(name, it)| (name.clone(), it.elsewhere)).collect()
+    }
+
+    /// Keeps deployed services without data from starting until the next [`Self::publish_allocations`].
+    pub(crate) fn await_allocations(&self, _: Publisher<publisher::Scheduler>) {
+        self.0.profiles.channel().send_modify(|profiles| profiles.awaits_scheduler = true);
+    }
+
+    pub(crate) fn publish_allocations(&self, _: Publisher<publisher::Scheduler>, allocations: Allocations) {
+        self.0.profiles.channel().send_if_modified(|profiles| {
+            let is_changed = profiles.awaits_scheduler || profiles.allocations != allocations;
+            (profiles.awaits_scheduler, profiles.allocations) = (false, allocations);
+            is_changed
+        });
     }
 
     /// Keeps services with unshared data off this node, whatever later settings say. Fails with the name of one that
@@ -112,6 +153,18 @@ impl ServicePlacement {
         is_allowed && !profiles.awaits_serving(service) && profiles.runs_on(node_id, service)
     }
 
+    /// Like [`Self::serves`], but false for a standby. While no instance is known, it is true for all of them, so that
+    /// the service's name still resolves.
+    pub fn serves_now(&self, node_id: &str, service: &str) -> bool {
+        let is_destination = {
+            let profiles = self.0.profiles.channel().borrow();
+            let allocation = profiles.instance_count(service).and(profiles.allocations.get(service));
+            allocation
+                .is_none_or(|it| it.destinations.is_empty() || it.destinations.iter().any(|it| it == node_id))
+        };
+        is_destination && self.serves(node_id, service)
+    }
+
     /// Returns the one node that takes the connections to a service with unshared data.
     pub(crate) fn serving_node(&self, service: &str) -> Option<String> {
         self.0.profiles.channel().borrow().serving.get(service)?.clone()
@@ -130,7 +183,7 @@ impl ServicePlacement {
             .filter(|it| is_application(it) && self.runs_here(&it.name));
         let others = |name: &str| {
             let ids = self.others_running(name).into_iter().map(|member| member.node_id);
-            Vec::from_iter(ids.filter(|node_id| self.serves(node_id, name)))
+            Vec::from_iter(ids.filter(|node_id| self.serves_now(node_id, name)))
         };
         let is_served_here =
             |name: &str| self.0.node.variables().is_some_and(|own| self.serves(&own.node_id, name));

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::layered::Layered;
 use super::origin::{Origin, Root, Standing};
-use super::profiles::{Active, Awaited, Entry, Listed, Profiles, Verdicts};
+use super::profiles::{Active, Awaited, Entry, Failing, Listed, Profiles, Verdicts};
 use super::publisher::{self, Publisher};
 use super::{AlarmBook, LocalNode};
 
@@ -59,7 +59,7 @@ impl ServiceProfiles {
 
     /// Returns the profile for the service's next start, or `None` if the settings actor does not manage it.
     pub fn policy(&self, service: &str) -> Option<Arc<Policy>> {
-        self.active(service).map(|active| active.policy)
+        self.0.channel.borrow().services.get(service).map(|entry| Arc::clone(&entry.active.get().policy))
     }
 
     pub fn release_profile(&self, service: &str) -> Option<Arc<ReleaseProfile>> {
@@ -68,7 +68,7 @@ impl ServiceProfiles {
 
     /// Returns the current profile of each service that may have a process, the release's first and in their start order.
     pub fn policies(&self) -> Vec<Arc<Policy>> {
-        self.listed().into_iter().map(|listed| listed.active.policy).collect()
+        self.map_listed(|entry| Arc::clone(&entry.active.get().policy))
     }
 
     /// Like [`Self::policies`], for a caller that has the release's profiles before, or without, a settings actor.
@@ -78,16 +78,27 @@ impl ServiceProfiles {
         unlisted.cloned().chain(listed.iter().cloned()).collect()
     }
 
-    /// Returns all services but the refused ones.
+    /// Returns all services but the refused ones. This copies their credentials, unlike [`Self::policies`].
     pub(crate) fn listed(&self) -> Vec<Listed> {
-        let profiles = self.0.channel.borrow();
-        let entries = profiles.order.iter().filter_map(|name| profiles.services.get(name));
-        let listed = |Entry { release, active, origin, .. }: &Entry| Listed {
+        self.map_listed(|Entry { release, active, origin, .. }| Listed {
             release: Arc::clone(release),
             active: active.get().clone(),
             origin: *origin,
-        };
-        entries.filter(|entry| !entry.origin.is_refused()).map(listed).collect()
+        })
+    }
+
+    fn map_listed<T>(&self, map: impl Fn(&Entry) -> T) -> Vec<T> {
+        let profiles = self.0.channel.borrow();
+        let entries = profiles.order.iter().filter_map(|name| profiles.services.get(name));
+        entries.filter(|entry| !entry.origin.is_refused()).map(map).collect()
+    }
+
+    /// Returns whether the service has all credentials that it needs. A worker fetches them only after the settings.
+    pub(crate) fn has_credentials(&self, service: &str) -> bool {
+        self.0.channel.borrow().services.get(service).is_some_and(|entry| {
+            let Active { policy, credentials, .. } = entry.active.get();
+            policy.credentials().into_iter().all(|name| credentials.get(name).is_some())
+        })
     }
 
     /// Returns the services that have run before, and that this release refuses.
@@ -142,10 +153,17 @@ impl ServiceProfiles {
         let node_id = self.0.node.variables().map(|variables| variables.node_id).unwrap_or_default();
         let profiles = self.0.channel.borrow();
         let report = |(name, entry): (&String, &Entry)| {
+            let is_placed = profiles.runs_on(&node_id, name);
+            let is_standby = is_placed && profiles.lacks_instance(name);
+            let run = is_placed && !is_standby;
             let mut in_use = ProfileInUse {
-                run: profiles.runs_on(&node_id, name),
+                run,
+                is_standby,
+                instances: profiles.instance_count(name),
+                is_behind: run && entry.progress.is_behind,
                 mode: entry.active.get().mode().into(),
                 revision: entry.active.get().revision.clone(),
+                image: entry.active.get().root.image().map(|image| image.to_string()),
                 ..entry.progress.clone()
             };
             let turn = profiles.turns.get(&Trial::Profile(name.clone()));
@@ -153,6 +171,12 @@ impl ServiceProfiles {
                 Some(Turn::Waiting(why)) => in_use.detail = Some(why.clone()),
                 Some(Turn::Trying) => in_use.change = ProfileChange::Trying,
                 _ => {}
+            }
+            // A command that waits for all nodes must not end before those with the instances are known.
+            let is_complete = profiles.allocations.get(name).is_some_and(|it| it.is_complete);
+            if is_standby && !is_complete && in_use.change == ProfileChange::Done {
+                in_use.change = ProfileChange::Waiting;
+                in_use.detail = Some("choosing the nodes for its instances".into());
             }
             (name.clone(), in_use)
         };
@@ -190,6 +214,47 @@ impl ServiceProfiles {
         self.edit_active(active, Layered::set_changed);
     }
 
+    /// Returns whether a trial has switched to the service's current profile, and has no outcome yet.
+    pub(crate) fn is_on_trial(&self, service: &str) -> bool {
+        self.0.channel.borrow().on_trial.contains_key(service)
+    }
+
+    pub(crate) fn publish_on_trial(&self, _: Publisher<publisher::Trials>, service: &str, is_on_trial: bool) {
+        self.0.channel.send_modify(|profiles| {
+            if is_on_trial {
+                profiles.on_trial.insert(service.into(), Failing::default());
+            } else {
+                profiles.on_trial.remove(service);
+            }
+        });
+    }
+
+    pub(crate) fn failing(&self, service: &str) -> Failing {
+        self.0.channel.borrow().on_trial.get(service).cloned().unwrap_or_default()
+    }
+
+    /// Does nothing unless the service is on trial.
+    pub(crate) fn publish_failing(&self, _: Publisher<publisher::Regressions>, service: &str, new: Failing) {
+        self.0.channel.send_if_modified(|profiles| {
+            if let Some(known) = profiles.on_trial.get_mut(service) {
+                known.latest = known.latest.max(new.latest);
+                known.lasting = known.lasting.take().max(new.lasting);
+            }
+            false
+        });
+    }
+
+    /// Returns the sum of the revisions of the settings and of the service's record that this node has.
+    pub(crate) fn revision_sum(&self, service: &str) -> u64 {
+        self.0.channel.borrow().services.get(service).map_or(0, |entry| entry.progress.revision_sum())
+    }
+
+    /// Returns whether this node will not take the latest change of the service.
+    pub(crate) fn has_given_up(&self, service: &str) -> bool {
+        let change = self.0.channel.borrow().services.get(service).map(|entry| entry.progress.change);
+        matches!(change, Some(ProfileChange::Reverted | ProfileChange::Refused | ProfileChange::Stopped))
+    }
+
     fn edit_active(&self, active: Active, set: fn(&mut Layered<Active>, Active)) {
         self.0.channel.send_modify(|profiles| {
             if let Some(entry) = profiles.services.get_mut(&active.policy.name) {
@@ -219,13 +284,35 @@ impl ServiceProfiles {
         &self,
         _: Publisher<publisher::Settings>,
         service: &str,
-        sequence: u64,
+        [sequence, record]: [u64; 2],
         change: ProfileChange,
         detail: Option<String>,
+        is_behind: bool,
     ) {
         self.0.channel.send_if_modified(|profiles| {
             if let Some(Entry { progress, .. }) = profiles.services.get_mut(service) {
                 (progress.sequence, progress.change, progress.detail) = (sequence, change, detail);
+                progress.record = record;
+                progress.is_behind = is_behind;
+            }
+            false
+        });
+    }
+
+    /// Returns whether the settings have a profile or credentials for the service that have not passed their trial here.
+    pub(crate) fn is_profile_behind(&self, service: &str) -> bool {
+        self.0.channel.borrow().services.get(service).is_some_and(|entry| entry.is_profile_behind)
+    }
+
+    pub(crate) fn publish_profile_behind(
+        &self,
+        _: Publisher<publisher::Settings>,
+        service: &str,
+        is_behind: bool,
+    ) {
+        self.0.channel.send_if_modified(|profiles| {
+            if let Some(entry) = profiles.services.get_mut(service) {
+                entry.is_profile_behind = is_behind;
             }
             false
         });

@@ -19,7 +19,9 @@ use orama_protocol::backup::{BACKUP_PATH, DUMP_LIMIT_BYTES};
 use orama_protocol::errors::{ErrorCode, ErrorResponse};
 use orama_protocol::gateway::CLUSTER_PATH;
 use orama_protocol::retry::OUTAGE_LIMIT;
-use orama_protocol::statement::{AGENT_STATEMENTS_PATH, SETTINGS_HISTORY_PATH, STATEMENT_SECRETS_PATH};
+use orama_protocol::statement::{
+    AGENT_STATEMENTS_PATH, SETTINGS_HISTORY_PATH, STATEMENT_SECRETS_PATH, STATEMENTS_PATH,
+};
 use orama_protocol::{BODY_LIMIT_BYTES, Redacted};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -120,6 +122,14 @@ impl Gateway {
     /// With an `ambiguity`, reads work and changes are refused.
     pub fn selected_as(self, cluster: String, ambiguity: Option<String>) -> Self {
         Self { cluster, ambiguity, ..self }
+    }
+
+    /// With an application's name, the cluster's statements come without the other applications' records. That spares a
+    /// new version the cost of reading them all, but no check against the others is possible then.
+    pub fn only_for(&self, application: Option<&str>) -> Self {
+        let mut gateway = self.clone();
+        gateway.client.application = application.map(str::to_owned);
+        gateway
     }
 
     /// The cluster as the operator selected it, such as `devnet (https://192.0.2.1)`.
@@ -248,11 +258,13 @@ struct Client {
     /// How long a request is repeated. None: this is a node, which gets each request once.
     patience: Option<Duration>,
     has_reached: Arc<AtomicBool>,
+    /// See [`Gateway::only_for`].
+    application: Option<String>,
 }
 
 impl Client {
     fn new(agent: Agent, base: String, route: Option<Route>) -> Self {
-        Self { agent, base, route, patience: None, has_reached: Arc::default() }
+        Self { agent, base, route, patience: None, has_reached: Arc::default(), application: None }
     }
 
     fn get(&self, path: &str, key: Option<&Redacted>) -> Result<Vec<u8>, CallError> {
@@ -286,9 +298,13 @@ impl Client {
     fn body(&self, path: &str, mut response: Response<Body>) -> Result<Vec<u8>, CallError> {
         // A backup is a dump in hex, and a few files.
         let limit = match path.split('?').next().unwrap_or(path) {
-            STATEMENT_SECRETS_PATH | SETTINGS_HISTORY_PATH | AGENT_STATEMENTS_PATH => DUMP_LIMIT_BYTES,
+            STATEMENTS_PATH | STATEMENT_SECRETS_PATH | SETTINGS_HISTORY_PATH | AGENT_STATEMENTS_PATH => {
+                DUMP_LIMIT_BYTES
+            }
             BACKUP_PATH => 3 * DUMP_LIMIT_BYTES,
-            orama_protocol::keys::RECOVERY_COPIES_PATH => DUMP_LIMIT_BYTES,
+            orama_protocol::keys::RECOVERY_COPIES_PATH | orama_protocol::owner::OWNER_SIGNED_PATH => {
+                DUMP_LIMIT_BYTES
+            }
             _ => BODY_LIMIT_BYTES as u64,
         };
         let body = response.body_mut().with_config().limit(limit).read_to_vec();

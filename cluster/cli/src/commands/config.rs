@@ -1,10 +1,12 @@
-//! `orama config`: shows and replaces the cluster's settings. A file is validated with the nodes' own parser before
+//! `orama config`: shows and changes the cluster's settings. A file is validated with the nodes' own parser before
 //! anything is sent, and no secret is ever printed.
 
 pub mod declarations;
 mod history;
 pub mod homes;
+pub mod placement;
 pub mod progress;
+pub mod revision;
 pub mod services;
 mod warnings;
 
@@ -15,10 +17,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use orama_config::settings::{Change, Document, Scope, Settings, SettingsError};
 use orama_protocol::gateway::FleetReport;
-use orama_protocol::statement::{Body as _, ClusterStatements, Delivery, OwnerStatement};
+use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement, record_name};
 use orama_release::Hash;
 use serde_json::json;
 
+use self::revision::Sent;
 use self::services::Review;
 use crate::clients::gateway::{Gateway, PATIENCE};
 use crate::failure::{Exit, Failure};
@@ -46,11 +49,14 @@ pub enum ConfigCommand {
     },
     /// Validates a file and shows what `apply` would change.
     Diff(FileArgs),
-    /// Replaces the settings with those of a TOML file, signed by the owner's wallet.
+    /// Sets the keys that a TOML file names, signed by the owner's wallet.
     ///
-    /// A secret that is written as "<secret>" keeps its value. Nodes change their networks one at a time, and stop at
-    /// the first that is cut off. Nodes that are off get the settings when they return.
+    /// All other keys keep their values, and so does a secret that is written as "<secret>". Nodes change their
+    /// networks one at a time, and stop at the first that is cut off. Nodes that are off get the settings when they
+    /// return.
     Apply(ApplyArgs),
+    /// Removes keys or whole tables from the settings, so that their defaults apply.
+    Unset(UnsetArgs),
     /// Lists the latest revisions of the settings, and what each changed.
     History(Part),
     /// Applies an earlier revision again, as a new one. Secrets keep their current values.
@@ -82,6 +88,9 @@ pub struct FileArgs {
     /// The settings, or `-` for stdin.
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Also remove every key that the file does not name, such as the backups and the revised profiles of services.
+    #[arg(long)]
+    replace: bool,
     #[command(flatten)]
     part: Part,
 }
@@ -90,6 +99,17 @@ pub struct FileArgs {
 pub struct ApplyArgs {
     #[command(flatten)]
     source: FileArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+}
+
+#[derive(Args)]
+pub struct UnsetArgs {
+    /// A key as `diff` shows it, such as update.window, or a table, such as quotas.ipfs.
+    #[arg(value_name = "KEY", required = true)]
+    keys: Vec<String>,
+    #[command(flatten)]
+    part: Part,
     #[command(flatten)]
     change: ChangeArgs,
 }
@@ -114,7 +134,8 @@ pub struct Proposal {
     state: ClusterStatements,
     changes: Vec<Change>,
     review: Review,
-    draft: OwnerStatement,
+    /// It has only the settings if nothing changes, since a new revision repeats a rollout that has failed.
+    drafts: Vec<OwnerStatement>,
 }
 
 pub fn run(command: ConfigCommand, connection: &Connection, output: &Output) -> Result<(), Failure> {
@@ -124,6 +145,9 @@ pub fn run(command: ConfigCommand, connection: &Connection, output: &Output) -> 
         ConfigCommand::Diff(source) => read(&source, connection, output).map(|it| it.show(output)),
         ConfigCommand::Apply(args) => {
             read(&args.source, connection, output)?.apply(&args.change, &wallet, output)
+        }
+        ConfigCommand::Unset(args) => {
+            unset(&args, connection.with_key()?, output)?.apply(&args.change, &wallet, output)
         }
         ConfigCommand::History(part) => history::list(&connection.with_key()?, &part, output),
         ConfigCommand::Revert { revision, part, change } => {
@@ -151,8 +175,7 @@ pub fn current(gateway: &Gateway) -> Result<Settings, Failure> {
 }
 
 pub fn document(state: &ClusterStatements) -> Result<Document, Failure> {
-    let document = state.latest(Document::KIND).map(Document::of).transpose();
-    Ok(document.map_err(|error| Failure::because(Exit::Failed, &error))?.unwrap_or_default())
+    Ok(revision::merged(state)?.document)
 }
 
 pub fn sequence(state: &ClusterStatements) -> u64 {
@@ -160,20 +183,27 @@ pub fn sequence(state: &ClusterStatements) -> u64 {
 }
 
 /// What the gateway says goes into the next signed text only if the owner has signed it before.
-fn verified(state: &ClusterStatements, statement: &OwnerStatement) -> Result<Document, Failure> {
+fn verify(state: &ClusterStatements, statement: &OwnerStatement) -> Result<(), Failure> {
     statement::authority(state)?.verify(statement).map_err(|refusal| {
-        Failure::new(Exit::Failed, format!("cannot use revision {}: {refusal}", statement.sequence))
-            .next("check the gateway, or use another one")
-    })?;
-    Document::of(statement).map_err(|error| Failure::because(Exit::Failed, &error))
+        let of = record_name(&statement.kind).map(|name| format!(" of {name}")).unwrap_or_default();
+        let what = format!("cannot use revision {}{of}: {refusal}", statement.sequence);
+        Failure::new(Exit::Failed, text::printable(&what, 300)).next("check the gateway, or use another one")
+    })
 }
 
-/// The current settings, for a command that changes only some of them.
+/// The current settings with the applications' records, for a command that changes only some of them.
 pub fn signed(state: &ClusterStatements) -> Result<Document, Failure> {
-    state.latest(Document::KIND).map_or_else(|| Ok(Document::default()), |latest| verified(state, latest))
+    for statement in state.statements.iter().filter(|it| is_part_of_settings(it)) {
+        verify(state, statement)?;
+    }
+    document(state)
 }
 
-/// The settings that a file of this scope changes. A whole file may replace settings that the owner has not signed,
+fn is_part_of_settings(statement: &OwnerStatement) -> bool {
+    statement.kind == Document::KIND || record_name(&statement.kind).is_some()
+}
+
+/// The settings in which a file replaces this scope. A whole file may replace settings that the owner has not signed,
 /// unless it would keep some of their tables.
 fn base(state: &ClusterStatements, scope: &Scope) -> Result<Document, Failure> {
     let stored = document(state)?;
@@ -214,7 +244,8 @@ fn get(gateway: &Gateway, part: &Part, revision: Option<u64>, output: &Output) -
     let (document, sequence) = match revision {
         Some(number) => {
             let statement = history::find(gateway, Some(number))?;
-            (Document::of(&statement).map_err(|error| Failure::because(Exit::Failed, &error))?, number)
+            let earlier = Document::of(&statement).map_err(|error| Failure::because(Exit::Failed, &error))?;
+            (earlier.with_records_of(&document(&statement::state(gateway)?)?), number)
         }
         None => statement::state(gateway).and_then(|state| Ok((document(&state)?, sequence(&state))))?,
     };
@@ -243,13 +274,18 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
     // What a failed `get > FILE` leaves.
     if file.trim().is_empty() {
         return Err(Failure::new(Exit::Usage, format!("cannot apply {}: it is empty", path.display()))
-            .next("to remove all settings, apply a file that has only a comment"));
+            .next("name the keys to change in it; `orama config unset KEY` removes one"));
     }
-    // A mistake is reported without a gateway, unless the file needs its secrets or a node's id.
+    // A mistake is reported without a gateway, unless the file needs the stored settings or a node's id.
     // The review waits for the stored settings, whose values it does not refuse.
     let scope = args.part.label.clone().map_or(Scope::Cluster, Scope::Label);
-    match Document::parse_unreviewed(&file, &Document::default(), &scope) {
-        Ok(_) | Err(SettingsError::NoSecret(_)) => {}
+    let checked = if args.replace {
+        Document::parse_unreviewed(&file, &Document::default(), &scope).map(drop)
+    } else {
+        Document::check_file(&file, &scope)
+    };
+    match checked {
+        Ok(()) | Err(SettingsError::NoSecret(_)) => {}
         Err(SettingsError::Invalid(_)) if args.part.node.is_some() => {}
         Err(error @ SettingsError::Syntax { line, .. }) if orama_config::has_odd_space(&file, line) => {
             return Err(
@@ -260,10 +296,32 @@ fn read(args: &FileArgs, connection: &Connection, output: &Output) -> Result<Pro
     }
     let gateway = connection.with_key()?;
     let (state, scope) = (statement::state_with_secrets(&gateway)?, args.part.scope(&gateway)?);
-    let after = Document::parse_part(&file, &base(&state, &scope)?, &scope);
-    let new = Proposal::new(gateway, state, after.map_err(|error| invalid(path, &error))?, output)?;
+    let after = if args.replace {
+        Document::parse_part(&file, &base(&state, &scope)?, &scope)
+    } else {
+        signed(&state)?.with_file(&file, &scope)
+    };
+    let after = after.map_err(|error| invalid(path, &error))?;
+    warnings::kept_keys(&file, &after, &scope, output);
+    let new = Proposal::new(gateway, state, after, output)?;
     warnings::overwrites(&file, &new.changes, &new.gateway, &new.state, output);
     Ok(new)
+}
+
+fn unset(args: &UnsetArgs, gateway: Gateway, output: &Output) -> Result<Proposal, Failure> {
+    let state = statement::state_with_secrets(&gateway)?;
+    let scope = args.part.scope(&gateway)?;
+    let (after, not_set) = signed(&state)?.without_keys(&args.keys, &scope).map_err(|error| {
+        let what = format!("cannot unset {}: {error}", args.keys.join(", "));
+        Failure::new(Exit::Usage, text::printable(&what, 1000))
+            .next("`orama config get` shows the keys; nothing was changed")
+    })?;
+    // This is no error, so that an interrupted command can be run again.
+    for key in not_set {
+        output
+            .warning(&format!("{} is not set; `orama config get` shows the keys", text::printable(key, 200)));
+    }
+    Proposal::new(gateway, state, after, output)
 }
 
 /// Gives the node `new` the settings of `old`. The caller has asked for confirmation. The labels' other members stay as
@@ -293,7 +351,7 @@ pub fn replace_node(
     Proposal::exact(gateway.clone(), state, after, output)?.apply(&args, opened, output)
 }
 
-/// The unsigned statement that makes `after` the cluster's next settings.
+/// The unsigned statement that makes `after` the cluster's next settings. It changes no application's record.
 pub fn draft(state: &ClusterStatements, after: &Document) -> Result<OwnerStatement, Failure> {
     let number = statement::position(state, Document::KIND)?.0;
     after.draft(&state.cluster, number, &statement::random()?).map_err(statement::unwritable)
@@ -321,14 +379,17 @@ impl Proposal {
         after: Document,
         output: &Output,
     ) -> Result<Self, Failure> {
-        let draft = draft(&state, &after)?;
+        let mut drafts = revision::drafts(&state, &after)?;
+        if drafts.is_empty() {
+            drafts.push(draft(&state, &after)?);
+        }
         let before = document(&state)?;
         homes::check(&gateway, &state, [&before, &after])?;
         let changes = before.changes(&after);
         warnings::doubtful_values(&after.lenient().0, output);
         warnings::unknown_names(&after, &state, output);
         let review = Review::new(&gateway, &state, [&before, &after], changes.is_empty(), output)?;
-        Ok(Self { gateway, state, changes, review, draft })
+        Ok(Self { gateway, state, changes, review, drafts })
     }
 
     fn show(&self, output: &Output) {
@@ -344,32 +405,36 @@ impl Proposal {
             self.show(output);
             return Ok(());
         }
-        let Self { gateway, state, changes, review, .. } = &self;
-        let follow_services = |delivery: &Delivery| {
-            if args.no_wait { Ok(()) } else { review.follow(gateway, delivery, output) }
-        };
-        let deliver = |statement: &OwnerStatement| {
-            let delivery = statement::send(gateway, statement)?;
-            let networks = if args.no_wait { Ok(()) } else { progress::follow(gateway, &delivery, output) };
-            let ended = networks.and_then(|()| follow_services(&delivery));
-            progress::report(changes, Some(delivery), "applied", ended, output)
+        let Self { gateway, state, changes, review, drafts } = &self;
+        let follow_services =
+            |sent: &Sent| if args.no_wait { Ok(()) } else { review.follow(gateway, sent, output) };
+        let follow = |sent: Sent| {
+            let has_networks = sent.has_settings && !args.no_wait;
+            let networks =
+                if has_networks { progress::follow(gateway, &sent.delivery, output) } else { Ok(()) };
+            let ended = networks.and_then(|()| follow_services(&sent));
+            progress::report(changes, Some(sent.delivery), "applied", ended, output)
         };
         if changes.is_empty()
             && !review.retries
             && !has_diverged(state)
             && progress::failures(state, sequence(state)).is_empty()
         {
+            let mut sent = Sent::of(state);
             // After an interruption: the same revision again reaches the remaining nodes.
             if let Some(latest) = state.latest(Document::KIND).filter(|_| progress::is_under_way(state)) {
-                return deliver(latest);
+                sent.add(statement::send(gateway, latest)?);
+                return follow(sent);
             }
-            let delivery = state.latest(Document::KIND).map(|latest| state.delivery(latest));
-            let ended = delivery.as_ref().map_or(Ok(()), follow_services);
-            return progress::report(changes, delivery, "nothing changes", ended, output);
+            for held in state.statements.iter().filter(|it| is_part_of_settings(it)) {
+                sent.add(state.delivery(held));
+            }
+            let ended = follow_services(&sent);
+            return progress::report(changes, Some(sent.delivery), "nothing changes", ended, output);
         }
         lines(changes).iter().for_each(|change| output.progress(change));
         self.confirm(args.consent, output)?;
-        deliver(&self.sign(&args.wallet, wallet, output)?)
+        follow(revision::send(gateway, state, drafts, &|| Wallet::find_once(&args.wallet, wallet), output)?)
     }
 
     /// Shows what changes for the services, and asks the operator.
@@ -379,18 +444,7 @@ impl Proposal {
             return Err(Failure::new(Exit::Unauthorized, why)
                 .next("make this change with a command that collects them: see `orama service --help`"));
         }
-        consent.ask("the settings of every node are replaced")
-    }
-
-    pub fn sign(
-        &self,
-        args: &WalletArgs,
-        wallet: &OnceCell<Wallet>,
-        output: &Output,
-    ) -> Result<OwnerStatement, Failure> {
-        let draft = self.draft.clone();
-        let Some(owner) = statement::position(&self.state, Document::KIND)?.1 else { return Ok(draft) };
-        statement::signed(draft, Wallet::find_once(args, wallet)?, &owner, Some(&self.gateway), output)
+        consent.ask("every node gets these settings")
     }
 }
 

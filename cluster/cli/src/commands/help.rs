@@ -37,8 +37,8 @@ const ORAMA: &[Group] = &[
     },
     Group {
         job: "to run services",
-        recommended: Some("orama service status"),
-        commands: &["deploy", "service", "task", "policy", "connect", "secret", "certificate"],
+        recommended: Some("orama ps"),
+        commands: &["deploy", "ps", "logs", "service", "task", "policy", "connect", "secret", "certificate"],
     },
     Group {
         job: "to back up and recover",

@@ -371,7 +371,7 @@ fn action() -> impl TypedValueParser<Value = Action> {
     PossibleValuesParser::new(names).try_map(|name| name.parse::<Action>())
 }
 
-fn service_name(text: &str) -> Result<String, String> {
+pub fn service_name(text: &str) -> Result<String, String> {
     let plain = text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-');
     if (1..=32).contains(&text.len()) && plain {
         Ok(text.to_owned())

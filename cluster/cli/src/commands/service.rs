@@ -8,10 +8,15 @@ mod credential;
 mod declare;
 mod deploy;
 mod deployer;
+mod history;
 mod home;
+mod http_port;
 mod inspect;
 mod ports;
+mod submit;
+mod summary;
 pub mod upload;
+mod variables;
 mod versions;
 
 use std::cell::OnceCell;
@@ -56,6 +61,13 @@ pub enum ServiceCommand {
         /// Print the release's profile, without any revision.
         #[arg(long)]
         release: bool,
+        #[command(flatten)]
+        nodes: Nodes,
+    },
+    /// Lists the environment variables of a service's profile. Plain ones have their values, and secret ones never do.
+    Variables {
+        /// The name of the service.
+        service: String,
         #[command(flatten)]
         nodes: Nodes,
     },
@@ -198,6 +210,7 @@ pub fn run(command: ServiceCommand, connection: &Connection, output: &Output) ->
         ServiceCommand::Profile { service, release, nodes } => {
             inspect::profile(&reading(&nodes)?, &service, release, output)
         }
+        ServiceCommand::Variables { service, nodes } => variables::list(&reading(&nodes)?, &service, output),
         ServiceCommand::Refusals { file, nodes } => {
             let profile = ProfileFile::read(&file)?;
             inspect::refusals(&reading(&nodes)?, &profile, output)
@@ -259,6 +272,14 @@ fn plain(profile: &str) -> Result<String, String> {
     portable(profile).map(|text| format!("{}\n", text.trim_end()))
 }
 
+fn sets_of(release: &ReleaseProfile) -> Sets {
+    let mut sets = Sets::none();
+    for (name, text) in &release.sets {
+        sets.insert(name, &format!("sets/{name}.toml"), text);
+    }
+    sets
+}
+
 /// An operator's profile, whose sets are those of the nodes' release.
 struct ProfileFile<'a> {
     path: &'a Path,
@@ -289,11 +310,7 @@ impl<'a> ProfileFile<'a> {
     }
 
     fn parse(&self, release: &ReleaseProfile) -> Result<Policy, Failure> {
-        let mut sets = Sets::none();
-        for (name, text) in &release.sets {
-            sets.insert(name, &format!("sets/{name}.toml"), text);
-        }
-        Policy::parse(&self.path.display().to_string(), &self.text, &sets).map_err(|error| {
+        Policy::parse(&self.path.display().to_string(), &self.text, &sets_of(release)).map_err(|error| {
             let check = suggest::local_command(&["policy", "check", &crate::suggest::operand(self.path)]);
             Failure::new(Exit::Usage, printable(&error.to_string(), 1000))
                 .next(format!("run `{check}` to list all errors; only the sets of the nodes' release count"))
@@ -374,6 +391,7 @@ impl Cluster {
         }
         let release = release_profile(&self.gateway, first, name)?;
         let revised = file.parse(&release)?;
+        crate::shared::previous_release::check_profile(&revised, &self.state)?;
         ports::check(&self.gateway, &self.state, first, &release, &revised)?;
         let own_mode = revised.seccomp.mode;
         let text = file.portable()?;

@@ -7,7 +7,7 @@ use crate::suggest;
 mod tests;
 
 /// The subcommands that act on a cluster.
-const CLUSTER_COMMANDS: [&str; 17] = [
+const CLUSTER_COMMANDS: [&str; 19] = [
     "alarms",
     "audit",
     "backup",
@@ -17,10 +17,12 @@ const CLUSTER_COMMANDS: [&str; 17] = [
     "config",
     "connect",
     "login",
+    "logs",
     "monitor",
     "node",
     "operator",
     "owner",
+    "ps",
     "release finalize",
     "secret",
     "service",

@@ -18,6 +18,11 @@ impl Consent {
     /// Skips the prompt in a step of a command that has already asked for confirmation.
     pub const GIVEN: Self = Self { yes: true };
 
+    /// Returns whether no question will be asked.
+    pub fn is_given(self) -> bool {
+        self.yes
+    }
+
     /// `consequence` is a sentence without its full stop. Without a terminal, `--yes` is required.
     pub fn ask(self, consequence: &str) -> Result<(), Failure> {
         self.ask_locally(&in_cluster(consequence))

@@ -66,17 +66,19 @@ pub fn read_pairs(pairs: &[String], is_exact: bool) -> Result<Values, String> {
 #[derive(Default)]
 pub struct EnvFile {
     pub values: Values,
-    /// By name: the file and the line that set it, as a message shows them.
+    /// By the variable's name: the file and the line that set it, as a message shows them.
     pub lines: BTreeMap<String, String>,
+}
+
+/// Returns the name of the credential that holds a variable's value. A credential's name has no dot.
+pub fn credential_name(variable: &str) -> String {
+    variable.replace('.', "--")
 }
 
 /// Warns of each value that is not the file's literal text.
 pub fn read_env_file(path: &Path) -> Result<EnvFile, String> {
-    let failed = |why: String| format!("cannot read {}: {why}", path.display());
-    let text = bounded::read_secret_or_stdin(path, env_file::LIMIT_BYTES as u64);
-    let text = text.map_err(|error| failed(error.to_string()))?;
     let mut file = EnvFile::default();
-    for (name, variable) in env_file::parse(&text, &environment()).map_err(failed)? {
+    for (name, variable) in parse_env_file(path)? {
         let line = format!("{}, line {}", path.display(), variable.line);
         let warn = |how: &str| {
             crate::output::warn(&format!(
@@ -88,10 +90,38 @@ pub fn read_env_file(path: &Path) -> Result<EnvFile, String> {
             Reading::Changed => warn("is changed by a $, a backslash, a # or a space"),
             Reading::FromEnvironment => warn("depends on this command's environment"),
         }
-        file.values.insert(name.clone(), stored_credential(variable.value.as_bytes()));
+        let credential = credential_name(&name);
+        if file.values.insert(credential.clone(), stored_credential(variable.value.as_bytes())).is_some() {
+            return Err(format!(
+                "cannot set {name} ({line}): another line sets the credential {credential} too"
+            ));
+        }
         file.lines.insert(name, line);
     }
     Ok(file)
+}
+
+/// Reads a `.env` file whose values are no secrets. It warns of each that comes from the command's environment, which
+/// may hold some.
+pub fn read_plain_env_file(path: &Path) -> Result<BTreeMap<String, String>, String> {
+    let mut values = BTreeMap::new();
+    for (name, variable) in parse_env_file(path)? {
+        if variable.reading == Reading::FromEnvironment {
+            crate::output::warn(&format!(
+                "{}, line {}: {name} depends on this command's environment, and every key can read it",
+                path.display(),
+                variable.line
+            ));
+        }
+        values.insert(name, variable.value.as_str().to_owned());
+    }
+    Ok(values)
+}
+
+fn parse_env_file(path: &Path) -> Result<env_file::Variables, String> {
+    let failed = |why: String| format!("cannot read {}: {why}", path.display());
+    let text = bounded::read_secret_or_stdin(path, env_file::LIMIT_BYTES as u64);
+    env_file::parse(&text.map_err(|error| failed(error.to_string()))?, &environment()).map_err(failed)
 }
 
 fn environment() -> Environment {

@@ -104,6 +104,29 @@ fn what_get_prints_can_be_edited_and_applied_without_showing_a_secret() {
 }
 
 #[test]
+fn a_file_changes_only_its_keys_and_removing_one_is_explicit() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    let stored = || Document::of(&submitted(&gateway).pop().unwrap()).unwrap().strict().unwrap();
+    let first = format!("update.channel = 'beta'\nnode.'node-10.0.0.2'.update.url = ''\n{BACKUP}");
+    apply(&orama, &gateway, &first, "--yes");
+    let ran = apply(&orama, &gateway, "update.window = ''\nbackup.keep_last = 2", "--dry-run");
+    assert_eq!(ran.out, "+ backup.keep_last = 2\n+ update.window = \"\"\n", "{ran:?}");
+    assert_eq!(change(&orama, &gateway, &["apply", "settings.toml"]).code, 0);
+    assert_eq!(stored().backup.unwrap().secret_access_key.expose(), "hunter2");
+
+    let ran = change(&orama, &gateway, &["unset", "backup.bucket"]);
+    assert!(ran.code == 2 && ran.err.contains("cannot unset backup.bucket"), "{ran:?}");
+    assert_eq!(change(&orama, &gateway, &["unset", "update", "--node", "web"]).code, 0);
+    assert!(stored().node.is_empty() && stored().update.channel.is_some());
+    let ran = change(&orama, &gateway, &["unset", "update", "--node", "web"]);
+    assert!(ran.out.starts_with("nothing changes") && ran.err.contains("update is not set"), "{ran:?}");
+
+    orama.file("settings.toml", "update.window = ''");
+    assert_eq!(change(&orama, &gateway, &["apply", "settings.toml", "--replace"]).code, 0);
+    assert!(stored().backup.is_none() && stored().update.channel.is_none());
+}
+
+#[test]
 fn a_credential_comes_from_stdin_moves_no_label_and_outlives_a_revert() {
     let (orama, gateway) = (Orama::new(), cluster(json!({ "node-10.0.0.3": "it is off" })));
     // The owner has signed the label with another member than the gateway reports for it now.
@@ -172,9 +195,12 @@ fn a_file_that_overwrites_a_later_revision_says_so() {
     assert!(!apply(&orama, &gateway, &second, "--yes").err.contains("based on"));
 
     for (file, words) in [(&first, "revision 1, but the settings are at revision 2"), (&zero, "revision 0")] {
-        let ran = apply(&orama, &gateway, file, "--json");
+        let ran = apply(&orama, &gateway, file, "--replace");
         assert!(ran.err.contains(words) && ran.err.contains("overwrites finalize.soak_hours"), "{ran:?}");
         assert_eq!(ran.code, 2, "not confirmed");
+        let ran = apply(&orama, &gateway, file, "--dry-run");
+        assert!(ran.out == "nothing would change\n" && !ran.err.contains("based on"), "{ran:?}");
+        assert!(ran.err.contains("keep their values: finalize.soak_hours"), "{ran:?}");
     }
     // One that has the later change, one without a revision, and one of a part that has not changed.
     orama.file("part.toml", &format!("{part}channel = 'edge'\n"));
@@ -185,6 +211,7 @@ fn a_file_that_overwrites_a_later_revision_says_so() {
     ] {
         assert!(ran.out.contains("edge") && !ran.err.contains("based on"), "{ran:?}");
     }
+    apply(&orama, &gateway, "update.channel = 'edge'", "--yes");
     let restored = apply(&orama, &gateway, &first, "--yes");
     assert!(restored.code == 0 && restored.err.contains("based on revision 1"), "{restored:?}");
 }
@@ -227,6 +254,21 @@ fn a_label_and_a_node_are_changed_and_reverted_alone() {
     assert!(!config(&["get", "--revision", "1"]).out.contains("beta"));
     assert_eq!(change(&orama, &gateway, &["revert", "9"]).code, 5);
     assert_eq!(config(&["get", "--node", "nobody"]).code, 5);
+}
+
+#[test]
+fn a_revert_says_when_the_current_token_goes_to_an_earlier_receiver() {
+    let (orama, gateway) = (Orama::new(), cluster(json!({})));
+    for host in [8, 9] {
+        let logs =
+            format!("logs = {{ url = 'http://10.0.0.{host}/loki/api/v1/push', token = 'hunter{host}' }}");
+        apply(&orama, &gateway, &logs, "--yes");
+    }
+    let ran = orama.at(&gateway, &["config", "revert"]);
+    assert!(
+        ran.code == 2 && ran.err.contains("logs.url changes, and the current password or token"),
+        "{ran:?}"
+    );
 }
 
 #[test]

@@ -17,7 +17,7 @@ const PROFILE: &str = "version = 1\nname = 'cache'\nbinary = '/opt/cache'\nuser.
 const SET: &str = "service credential cache --env-file .env";
 const DEPLOY: &str = "deploy shop.tar --name shop --domain shop.example.com --env-file .env";
 
-fn cluster() -> FakeGateway {
+pub fn cluster() -> FakeGateway {
     let release = ReleaseProfile {
         service: "cache".into(),
         text: PROFILE.into(),
@@ -36,7 +36,7 @@ fn signed_password(gateway: &FakeGateway) -> String {
     values.get("PASSWORD").unwrap().to_owned()
 }
 
-fn with_image(variables: &str) -> Orama {
+pub fn with_image(variables: &str) -> Orama {
     let orama = Orama::new();
     let config = json!({ "Cmd": ["/app"], "ExposedPorts": { "8080/tcp": {} } });
     let image = archive(&config, &[Layer::at(0).program("app", "program").finish()]);
@@ -100,8 +100,8 @@ fn the_profile_that_a_deploy_writes_has_its_flags_even_if_nothing_is_signed() {
 
 #[test]
 fn a_name_that_no_variable_can_have_is_refused_by_its_line() {
-    for name in ["discovery.type", "ACCESS-TOKEN", "LD_SDK_KEY", "1ST"] {
-        let ran = change(&with_image(&format!("A=b\n{name}=c\n")), &cluster(), DEPLOY, 2);
+    for name in ["a b", "a[0]", "A.B"] {
+        let ran = change(&with_image(&format!("A--B=b\n{name}=c\n")), &cluster(), DEPLOY, 2);
         assert!(ran.err.contains(".env") && ran.err.contains("line 2"), "{ran:?}");
     }
 }

@@ -1,11 +1,14 @@
 //! The built `orama` binary against a fake gateway on loopback: what it sends, what it prints, how it exits.
 
 mod adopt;
+mod applications;
 mod compatibility;
 #[cfg(all(feature = "sandbox", target_os = "linux", target_arch = "x86_64"))]
 mod compatibility_parts;
 mod config;
 mod connection;
+mod deploy_output;
+mod deploy_ports;
 mod diagnosis;
 mod elections;
 mod enroll;
@@ -17,6 +20,7 @@ mod errors;
 mod failover;
 mod genesis;
 mod homes;
+mod instances;
 mod invites;
 mod manage;
 mod manual;
@@ -41,4 +45,6 @@ mod tls;
 mod trust_disk;
 mod unseal;
 mod update;
+mod variables;
+mod volumes;
 mod wallets;

@@ -89,7 +89,7 @@ fn state(held: Option<&OwnerStatement>, release: &ReleaseProfile, silent: &Value
     serde_json::from_value(state).unwrap()
 }
 
-fn report() -> Answer {
+pub fn report() -> Answer {
     let node = |id: &str, labels: &[&str]| {
         json!({
             "node_id": id, "labels": labels, "wg_ip": id.trim_start_matches("node-"), "public_ip": "192.0.2.1",

@@ -16,7 +16,7 @@ use crate::controllers::services::Visitors;
 
 /// Longest text field of a report, and most services.
 const TEXT_LIMIT_CHARS: usize = 64;
-const SERVICES_LIMIT: usize = 64;
+const SERVICES_LIMIT: usize = orama_protocol::statement::NODE_SERVICES_MAX;
 
 /// Outlives changes of leader, as the listener does.
 pub struct Local {

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use orama_protocol::backup::{
     Backup, CERTIFICATE_FILE, CONFIG_FILE, CREDENTIALS_TABLE, Cell, DUMP_FILE, Dump, KEY_FILE,
 };
+use orama_protocol::statement::RECORD_PREFIX;
 use orama_protocol::update::Release;
 use orama_wallet::archive::{self, Files};
 use sha2::{Digest as _, Sha256};
@@ -63,14 +64,20 @@ pub struct Backups {
 
 /// A small registry takes no row over 8 MiB, and a backup is stored in hex. So a large one goes without the earlier revisions of
 /// the settings, and without the copy of the credentials that only another cluster needs.
+/// If that is not enough, it goes without the applications' records, which a gateway fetches from the nodes again.
 fn fit_into_a_row(mut dump: Dump) -> Dump {
     const WHOLE_LIMIT_BYTES: usize = 2 << 20;
-    if serde_json::to_string(&dump).is_ok_and(|text| text.len() > WHOLE_LIMIT_BYTES) {
-        let is_revision = |cell: &Option<Cell>| matches!(cell, Some(Cell::Text(name)) if name.expose().starts_with(REVISION));
+    let is_large = |dump: &Dump| serde_json::to_string(dump).is_ok_and(|text| text.len() > WHOLE_LIMIT_BYTES);
+    for prefix in [REVISION, &format!("statement:{RECORD_PREFIX}")] {
+        if !is_large(&dump) {
+            break;
+        }
+        let is_dropped =
+            |cell: &Option<Cell>| matches!(cell, Some(Cell::Text(name)) if name.expose().starts_with(prefix));
         dump.tables.remove(CREDENTIALS_TABLE);
         dump.tables
             .entry("settings".into())
-            .and_modify(|rows| rows.retain(|row| !row.first().is_some_and(is_revision)));
+            .and_modify(|rows| rows.retain(|row| !row.first().is_some_and(is_dropped)));
     }
     dump
 }

@@ -16,7 +16,6 @@ use std::time::Duration;
 use actix_web::http::StatusCode;
 use futures_util::future::join_all;
 use orama_config::grant::agent_token;
-use orama_config::settings::Document;
 use orama_config::settings::credentials::INHERITED;
 use orama_config::statement::{self, Refusal, Taken};
 use orama_protocol::alarms::AlarmName;
@@ -34,7 +33,7 @@ use super::named_alarms::NamedAlarms;
 use super::statements::Statements;
 use super::statements::call::{CallFailed, call, post};
 use crate::clients::agents::{Agents, Ask};
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::clock::now;
 use crate::config::ControlPlane;
 use crate::registry::{Blocking as _, Handover, Node, Registry, Rotated, grant};
@@ -358,8 +357,7 @@ fn external_credentials(registry: &Registry<Tables>) -> Result<Vec<String>, SqlE
     all.extend(
         registry.site_certificates()?.keys().map(|name| format!("the key of the certificate for {name}")),
     );
-    let settings =
-        registry.statement(Document::KIND)?.and_then(|it| Document::of(&it).ok()).unwrap_or_default();
+    let settings = default_if_damaged(registry.merged_settings())?.document;
     let services = settings.credentials().into_keys().filter(|service| service != INHERITED);
     all.extend(services.map(|service| format!("the credentials of the service {service}")));
     all.extend(registry.guardian_tokens()?.keys().map(|host| format!("the token of the guardian on {host}")));

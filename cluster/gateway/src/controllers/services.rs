@@ -3,10 +3,12 @@
 //! counts only for a service that is placed there.
 
 mod capacity;
+mod failures;
 mod link;
 mod proxy;
 mod public;
 mod redirect;
+mod regressions;
 mod traffic;
 mod visitors;
 mod wire;
@@ -23,8 +25,8 @@ use actix_rt::Arbiter;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use orama_protocol::roles::GATEWAY;
-use orama_protocol::routes::READINESS;
-use orama_protocol::services::{DIRECTORY_FILE, Directory, Listing};
+use orama_protocol::routes::{READINESS, REGRESSION};
+use orama_protocol::services::{DIRECTORY_FILE, Directory, Listing, Regression};
 use orama_protocol::update::{RELEASE_PORT, Serving};
 use orama_runtime::lock;
 use tokio::net::TcpStream;
@@ -263,6 +265,17 @@ impl Services {
             health.was_ready(service).then(|| (node, matches!(*health, Health::Silent(_))))
         });
         ready.collect()
+    }
+
+    /// Tells the node's agent, without waiting for it.
+    fn report(&self, (service, node): (&str, Ipv4Addr), regression: Regression) {
+        let (own, url) = (self.own, format!("http://{node}:{RELEASE_PORT}{}", REGRESSION.path_with(service)));
+        self.probe_thread.spawn("regression", async move || {
+            let request = transport::client(own, REGRESSION.timeout).post(url).force_close();
+            if let Err(error) = request.send_json(&regression).await {
+                tracing::warn!(%node, "cannot tell its agent that requests fail: {error}");
+            }
+        });
     }
 
     fn probes(&self) -> MutexGuard<'_, Probes> {

@@ -143,8 +143,15 @@ impl<Tables: Has<subject::Backup>> Registry<Tables> {
     }
 
     fn add_credentials(&self, dump: &mut Dump) -> Result<(), SqlError> {
-        let settings = default_if_damaged(self.all().statement(Document::KIND))?;
-        let settings = settings.and_then(|statement| Document::of(&statement).ok()).unwrap_or_default();
+        let settings = match self.all().merged_settings() {
+            // One damaged record must not cost the settings' own credentials too.
+            Err(SqlError::Failed(why)) => {
+                tracing::warn!("the backup lacks the credentials of the applications' records: {why}");
+                let settings = default_if_damaged(self.all().statement(Document::KIND))?;
+                settings.and_then(|statement| Document::of(&statement).ok()).unwrap_or_default()
+            }
+            merged => merged?.document,
+        };
         for (service, values) in settings.credentials() {
             for (name, value) in values.unwrap_or_default().iter() {
                 let row = [&*service, name, value].map(|text| cell(text.into())).into();

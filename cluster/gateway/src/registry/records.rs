@@ -20,7 +20,16 @@ impl<Tables: Has<subject::Records>> Registry<Tables> {
     /// The records whose names start with `prefix`, by their full names.
     pub fn records<T: DeserializeOwned>(&self, prefix: &str) -> Result<BTreeMap<String, T>, SqlError> {
         let sql = "SELECT name, value FROM settings WHERE substr(name, 1, length(?1)) = ?1";
-        self.select(sql, vec![prefix.into()], |cells| {
+        self.selected_records(sql, &[prefix])
+    }
+
+    /// `sql` must select their names and values.
+    pub(super) fn selected_records<T: DeserializeOwned>(
+        &self,
+        sql: &'static str,
+        parameters: &[&str],
+    ) -> Result<BTreeMap<String, T>, SqlError> {
+        self.select(sql, parameters.iter().map(|text| (*text).into()).collect(), |cells| {
             let name = cells.text()?;
             decode(&name, &cells.text()?).map(|value| (name, value))
         })

@@ -4,13 +4,14 @@
 use std::collections::BTreeMap;
 
 use orama_config::settings::extension::Parts;
+use orama_config::settings::merged::Merged;
 use orama_config::settings::{Document, Settings};
 use orama_config::statement;
 use orama_protocol::Redacted;
 use orama_protocol::finalize::Finalization;
 use orama_protocol::roles::Roles;
 use orama_protocol::rotate::TrustedDisks;
-use orama_protocol::statement::{Body, OwnerStatement, REVISIONS_MAX, Revision};
+use orama_protocol::statement::{Body, OwnerStatement, RECORD_PREFIX, REVISIONS_MAX, Revision};
 
 use super::Registry;
 use super::subject::{self, Has};
@@ -29,7 +30,28 @@ impl<Tables: Has<subject::Statements>> Registry<Tables> {
         self.statements_named(PREFIX)
     }
 
+    /// Like [`Self::statements`], with only one of the applications' records.
+    pub fn statements_for(&self, record_kind: &str) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
+        let sql = "SELECT name, value FROM settings WHERE name = ?1 || ?3
+                   OR substr(name, 1, length(?1)) = ?1 AND substr(name, 1, length(?1 || ?2)) <> ?1 || ?2";
+        self.opened(self.all().selected_records(sql, &[PREFIX, RECORD_PREFIX, record_kind])?)
+    }
+
+    /// Like [`Self::statements`], with only those that contain this text.
+    pub fn statements_with(&self, text: &str) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
+        let sql =
+            "SELECT name, value FROM settings WHERE substr(name, 1, length(?1)) = ?1 AND instr(value, ?2)";
+        self.opened(self.all().selected_records(sql, &[PREFIX, text])?)
+    }
+
     fn statements_named(&self, prefix: &str) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
+        self.opened(self.all().records(prefix)?)
+    }
+
+    fn opened(
+        &self,
+        stored: BTreeMap<String, OwnerStatement>,
+    ) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
         let cluster = self.setting("cluster")?;
         let opened = |mut statement: OwnerStatement| {
             if let Some(sealed) = statement.secret.take() {
@@ -38,7 +60,7 @@ impl<Tables: Has<subject::Statements>> Registry<Tables> {
             }
             Some((statement.kind.clone(), statement))
         };
-        let stored = self.all().records::<OwnerStatement>(prefix)?.into_values();
+        let stored = stored.into_values();
         let own = stored.filter(|statement| cluster.as_ref().is_none_or(|id| *id == statement.cluster));
         Ok(own.filter_map(opened).collect())
     }
@@ -61,6 +83,19 @@ impl<Tables: Has<subject::Statements>> Registry<Tables> {
     pub(crate) fn decided<B: Body>(&self) -> Result<Option<(u64, B)>, SqlError> {
         let read = |held: OwnerStatement| statement::body(&held).map(|body| (held.sequence, body));
         self.statement(B::KIND)?.map(read).transpose().map_err(|error| SqlError::Failed(error.to_string()))
+    }
+
+    /// The applications' records, by kind.
+    pub fn application_records(&self) -> Result<BTreeMap<String, OwnerStatement>, SqlError> {
+        self.statements_named(&format!("{PREFIX}{RECORD_PREFIX}"))
+    }
+
+    /// The settings with the applications' records.
+    pub fn merged_settings(&self) -> Result<Merged, SqlError> {
+        // A record follows settings that were stored before it, so those are read last.
+        let records = self.application_records()?;
+        let settings = self.statement(Document::KIND)?;
+        Merged::of(records.values().chain(&settings)).map_err(|error| SqlError::Failed(error.to_string()))
     }
 
     /// The cluster's settings, without what this release does not know.

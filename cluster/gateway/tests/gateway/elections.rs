@@ -91,6 +91,11 @@ fn is_background(text: &str) -> bool {
     BACKGROUND.iter().any(|name| text.contains(name))
 }
 
+/// A loop also tells the guardians of a revocation. If it runs during the request, it records that a second time.
+fn is_echo(sql: &str, earlier_writes: usize) -> bool {
+    sql.starts_with("INSERT INTO revocations_told") && earlier_writes > 0
+}
+
 fn difference(expected: &[String], found: &[String]) -> Option<String> {
     let count = |rows: &[String], row: &String| rows.iter().filter(|other| *other == row).count();
     let differing = expected.iter().chain(found).map(|row| (count(expected, row), count(found, row), row));
@@ -107,7 +112,7 @@ async fn sweep(name: &str, operation: impl AsyncFn(&mut Cluster) -> Value) {
     let faults = [Fault::BeforeCommit, Fault::NewLeader].map(|fault| (fault, rows(&cluster, fault)));
     let writes = cluster.store.state().writes.take().expect("a request to the case's route");
     cluster.stop().await;
-    for write in writes.into_iter().filter(|(sql, _)| !is_background(sql)) {
+    for write in writes.into_iter().filter(|(sql, count)| !is_background(sql) && !is_echo(sql, *count)) {
         for (fault, expected) in &faults {
             println!("{fault:?} at {write:?}");
             let mut cluster = Cluster::start(&mut site, paths).await;

@@ -10,7 +10,8 @@ use serde_json::json;
 
 use super::deployers::Key;
 use super::extension::{self, Parts};
-use super::{Document, declarations};
+use super::merged::Merged;
+use super::{Document, declarations, records};
 use crate::statement::Authority;
 
 fn statement() -> OwnerStatement {
@@ -47,6 +48,20 @@ fn a_deployers_key_keeps_its_token_and_signs_the_next_revision() {
 
     let next = extension::extend(&statement(), "shop", &settings().deployments().unwrap()["shop"], &key);
     assert_eq!(Authority::owner(owner(), &next.cluster).verify(&next), Ok(()));
+}
+
+#[test]
+fn an_applications_first_record_has_all_that_the_settings_had() {
+    let before = Merged::of([&statement()]).unwrap();
+    assert_eq!(before.credentials_sha256, statement().sha256(), "a worker of release 0.6 asks for this");
+    let after = before.document.with_credential("shop", "another", Some("value")).unwrap();
+    let [part, rest] = &records::plan(&before, &after, true).unwrap()[..] else { panic!("two statements") };
+    let settings = rest.draft(&before.cluster, before.sequence + 1, 0, &[0; 32]).unwrap();
+    let record = part.draft(&before.cluster, 1, before.sequence, &[0; 32]).unwrap();
+    for settings in [statement(), settings] {
+        let changes = Merged::of([&settings, &record]).unwrap().document.changes(&after);
+        assert_eq!(Vec::from_iter(changes.iter().map(|change| &change.key)), ["recorded.shop"]);
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! the other secrets of the settings.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use orama_protocol::Redacted;
 use serde::{Deserialize, Serialize};
@@ -13,10 +14,24 @@ pub(super) const TABLE: &str = "credentials";
 /// has inherited from a lost one, by service.
 pub const INHERITED: &str = "stable_secret";
 
-/// The values of one service's credentials.
+type ByName = BTreeMap<String, Redacted>;
+
+/// The values of one service's credentials. Clones share them, since the agent copies every service's at each change.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Values(pub(super) BTreeMap<String, Redacted>);
+#[serde(from = "ByName", into = "ByName")]
+pub struct Values(Arc<ByName>);
+
+impl From<ByName> for Values {
+    fn from(values: ByName) -> Self {
+        Self(Arc::new(values))
+    }
+}
+
+impl From<Values> for ByName {
+    fn from(values: Values) -> Self {
+        Arc::unwrap_or_clone(values.0)
+    }
+}
 
 impl Values {
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -34,8 +49,11 @@ impl Values {
     /// Returns the values of these names. Those that are missing here come from `fallback`.
     #[must_use]
     pub fn select(&self, names: &BTreeSet<&str>, fallback: &Self) -> Self {
-        let all = fallback.0.iter().chain(&self.0).filter(|(name, _)| names.contains(name.as_str()));
-        Self(all.map(|(name, value)| (name.clone(), value.clone())).collect())
+        if self.0.keys().map(String::as_str).eq(names.iter().copied()) {
+            return self.clone();
+        }
+        let all = fallback.0.iter().chain(self.0.iter()).filter(|(name, _)| names.contains(name.as_str()));
+        ByName::from_iter(all.map(|(name, value)| (name.clone(), value.clone()))).into()
     }
 
     /// Adds the stable secrets of these services, under names that no credential can have. Each comes from the
@@ -44,8 +62,9 @@ impl Values {
     pub fn with_inherited(mut self, services: &BTreeSet<&str>, kept: &Self, table: &Self) -> Self {
         for service in services {
             let name = format!("{INHERITED}.{service}");
-            let value = kept.0.get(&name).or(table.0.get(*service)).cloned();
-            self.0.extend(value.map(|value| (name, value)));
+            if let Some(value) = kept.0.get(&name).or(table.0.get(*service)) {
+                Arc::make_mut(&mut self.0).insert(name, value.clone());
+            }
         }
         self
     }
@@ -61,8 +80,9 @@ impl PartialEq for Values {
     fn eq(&self, other: &Self) -> bool {
         let is_equal =
             |(one, other): (&Redacted, &Redacted)| one.expose().as_bytes().ct_eq(other.expose().as_bytes());
-        self.0.keys().eq(other.0.keys())
-            && self.0.values().zip(other.0.values()).map(is_equal).all(bool::from)
+        Arc::ptr_eq(&self.0, &other.0)
+            || self.0.keys().eq(other.0.keys())
+                && self.0.values().zip(other.0.values()).map(is_equal).all(bool::from)
     }
 }
 

@@ -3,9 +3,8 @@
 //! commands write this table, and no file of settings replaces it. Nodes and the CLI both judge by this module. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 
-use orama_policy::{BackupFormat, Policy};
+use orama_policy::{BackupFormat, Policy, data_folder};
 use orama_protocol::profiles::ReleaseProfile;
 use orama_release::Hash;
 use serde::{Deserialize, Serialize};
@@ -13,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use super::services::{self, Resolved, Service};
 
 pub(super) const TABLE: &str = "declaration";
-const DECLARATIONS_MAX: usize = 64;
+/// In the settings and all records together.
+pub(super) const DECLARATIONS_MAX: usize = 250;
 /// No process ever has it.
 const PLACEHOLDER_UID: u32 = 59_999;
-const DATA: &str = "/opt/orama/.orama/data";
 /// The names that requests use for the agent and for all services, and those of the services of OramaOS, which an
 /// image may lack.
 const RESERVED: [&str; 10] = [
@@ -46,16 +45,24 @@ impl Declaration {
         Self { profile, signatures }
     }
 
+    /// Returns whether the profile's root is a deployed image.
+    pub(super) fn is_deployed(&self) -> bool {
+        self.value("root", "image").and_then(|image| image.as_bool()) == Some(true)
+    }
+
+    pub fn uid(&self) -> Option<u32> {
+        self.value("user", "uid")?.as_integer()?.try_into().ok()
+    }
+
+    /// Reads one key of the profile. Parsing it whole would need the release's sets.
+    fn value(&self, table: &str, key: &str) -> Option<toml::Value> {
+        self.profile.parse::<toml::Table>().ok()?.get(table)?.get(key).cloned()
+    }
+
     /// Returns it as a profile of the running release, whose sets and signers `release` has.
     pub fn within(&self, name: &str, release: &ReleaseProfile) -> ReleaseProfile {
         ReleaseProfile { service: name.into(), text: self.profile.clone(), ..release.clone() }
     }
-}
-
-/// Returns the only folder in which a declared service may write. It follows from the name, so that no declaration
-/// reaches the data of another service, not even of one that this node does not know.
-pub fn data_folder(name: &str) -> PathBuf {
-    Path::new(DATA).join(name)
 }
 
 /// Returns the profile that `declared` has. It may run only after [`Resolved::check_signatures`] and [`check_beside`].

@@ -12,7 +12,7 @@ fn profile(name: &str, uid: u32, more: &str) -> ReleaseProfile {
 }
 
 fn writes(folder: &str) -> String {
-    format!("filesystem.writable = ['{DATA}{folder}']\n")
+    format!("filesystem.writable = ['/opt/orama/.orama/data{folder}']\n")
 }
 
 #[test]

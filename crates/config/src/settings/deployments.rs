@@ -37,10 +37,12 @@ pub fn with_version(history: &[Version], image: Hash, time: i64, label: &str) ->
     [kept, &[Version { number, image, time, label, returned: false }]].concat()
 }
 
-/// Returns whether [`with_version`] could have made this list from the `earlier` one.
-pub(super) fn continues(versions: &[Version], earlier: &[Version]) -> bool {
+/// Returns whether this many revisions could have made the list from the `earlier` one. Each takes at most one number,
+/// so that no deployer can use the numbers up.
+pub(super) fn continues(versions: &[Version], earlier: &[Version], revisions: u64) -> bool {
     let is_new = |it: &Version| {
-        earlier.last().is_some_and(|last| last.number < it.number)
+        let step = earlier.last().and_then(|last| it.number.checked_sub(last.number));
+        step.is_some_and(|step| (1..=revisions).contains(&step.into()))
             && it.label.len() <= LABEL_CHARS_MAX
             && it.label.bytes().all(|byte| byte.is_ascii_graphic())
     };

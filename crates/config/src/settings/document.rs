@@ -1,6 +1,10 @@
 //! The settings as text, split into what everyone may read and the secrets. The signed text, diffs, errors and
 //! `orama config get` have [`HIDDEN`] in place of each secret; applying that word again keeps the stored value.
 
+pub mod merged;
+mod one_service;
+pub mod records;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -29,7 +33,8 @@ const SALT: &str = "salt";
 const MEMBERS: &str = "members";
 const SERVICES: &str = "services";
 /// The tables that no file of settings shows or replaces, each with the command that writes it.
-const OF_COMMANDS: [(&str, &str); 4] = [
+const OF_COMMANDS: [(&str, &str); 5] = [
+    (records::INDEX, "deploy"),
     (homes::TABLE, "service move"),
     (declarations::TABLE, "service add"),
     (deployments::TABLE, "deploy"),
@@ -56,7 +61,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    fn path(&self) -> Option<(&'static str, &str)> {
+    pub(super) fn path(&self) -> Option<(&'static str, &str)> {
         match self {
             Self::Cluster => None,
             Self::Label(name) => Some(("label", name)),
@@ -91,37 +96,29 @@ pub struct Change {
 }
 
 impl Document {
-    /// Reads and validates an operator's file. `current` supplies the secrets that it leaves hidden.
+    /// Reads and validates a file that has all settings. `current` supplies the secrets that it leaves hidden.
     pub fn parse(text: &str, current: &Self) -> Result<Self, SettingsError> {
         Self::parse_part(text, current, &Scope::Cluster)
     }
 
-    /// `current` with one part replaced by an operator's file.
+    /// `current` with one part replaced whole by a file. [`Self::with_file`] keeps the keys that a file lacks.
     pub fn parse_part(text: &str, current: &Self, scope: &Scope) -> Result<Self, SettingsError> {
-        let document = Self::parse_unreviewed(text, current, scope)?;
-        let mut review = Review::of_settings(&document.strict()?);
-        // A mistake that an earlier release has stored must not block a change elsewhere.
+        Self::parse_unreviewed(text, current, scope)?.reviewed(current)
+    }
+
+    /// Refuses values that cannot work, unless `current` has them too: a mistake that an earlier release has stored
+    /// must not block a change elsewhere.
+    pub(super) fn reviewed(self, current: &Self) -> Result<Self, SettingsError> {
+        let mut review = Review::of_settings(&self.strict()?);
         let stored = Review::of_settings(&current.lenient().0).findings;
         review.findings.retain(|finding| !stored.contains(finding));
         review.verdict().map_err(SettingsError::Invalid)?;
-        Ok(document)
+        Ok(self)
     }
 
     /// Like [`Self::parse_part`], but accepts what only a [`Review`] refuses. The result is not for signing.
     pub fn parse_unreviewed(text: &str, current: &Self, scope: &Scope) -> Result<Self, SettingsError> {
-        let file: Table = text.parse().map_err(|error: toml::de::Error| {
-            let before = text.bytes().take(error.span().map_or(0, |span| span.start));
-            let line = 1 + before.filter(|byte| *byte == b'\n').count();
-            SettingsError::Syntax { line, problem: error.message().into() }
-        })?;
-        if file.contains_key(MEMBERS) {
-            return Err(SettingsError::Invalid(format!(
-                "remove [{MEMBERS}]: use `orama node label` instead"
-            )));
-        }
-        if let Some((table, command)) = OF_COMMANDS.iter().find(|(table, _)| file.contains_key(*table)) {
-            return Err(SettingsError::Invalid(format!("remove [{table}]: use `orama {command}` instead")));
-        }
+        let file = read_file(text)?;
         let Some((group, name)) = scope.path() else {
             let kept = current.public.clone().into_iter().filter(|(table, _)| is_of_commands(table));
             let file = file.into_iter().chain(kept).collect();
@@ -228,35 +225,15 @@ impl Document {
         self.public.keys().any(|table| is_of_commands(table))
     }
 
-    /// Without the service's declaration, versions, deployers, home, placement, revisions, quotas, credentials and backup interval.
-    pub fn without_service(&self, name: &str) -> Result<Self, SettingsError> {
-        let mut public = self.with_declaration(name, None)?.public;
-        for path in [
-            &[homes::TABLE][..],
-            &[deployments::TABLE],
-            &[deployers::TABLE],
-            &[SERVICES],
-            &["quotas"],
-            &[credentials::TABLE],
-            &[credentials::TABLE, credentials::INHERITED],
-            &["backup", "intervals"],
-            &["label", "*", SERVICES],
-            &["label", "*", "quotas"],
-            &["node", "*", SERVICES],
-            &["node", "*", "quotas"],
-        ] {
-            remove_below(&mut public, path, name);
-        }
-        Self::validate(public, self)
-    }
-
     /// Returns this earlier revision with the placement of each service that `current` has declared since. Applying the
     /// revision keeps such a declaration, and a service without a placement runs on the whole control plane.
     #[must_use]
     pub fn with_placements_since(mut self, current: &Self) -> Self {
         let (earlier, declared) =
             (self.declarations().unwrap_or_default(), current.declarations().unwrap_or_default());
-        for name in declared.keys().filter(|name| !earlier.contains_key(*name)).map(String::as_str) {
+        let recorded = self.recorded();
+        let is_new = |name: &&String| !earlier.contains_key(*name) && !recorded.contains(*name);
+        for name in declared.keys().filter(is_new).map(String::as_str) {
             for path in
                 [&[SERVICES, name][..], &["label", "*", SERVICES, name], &["node", "*", SERVICES, name]]
             {
@@ -334,7 +311,7 @@ impl Document {
             let entry = |name: &String| {
                 Some((name.clone(), self.secrets.get(&credential_key(service, name))?.clone()))
             };
-            names.as_table()?.keys().map(entry).collect::<Option<_>>().map(Values)
+            names.as_table()?.keys().map(entry).collect::<Option<BTreeMap<_, _>>>().map(Values::from)
         };
         let services = self.public.get(credentials::TABLE).and_then(Value::as_table).into_iter().flatten();
         services.map(|(service, names)| (service.clone(), values(service, names))).collect()
@@ -407,7 +384,7 @@ impl Document {
         self
     }
 
-    fn validate(mut public: Table, current: &Self) -> Result<Self, SettingsError> {
+    pub(super) fn validate(mut public: Table, current: &Self) -> Result<Self, SettingsError> {
         let mut secrets = BTreeMap::new();
         check_tables(&public)?;
         for (path, value) in secret_values("", &mut public) {
@@ -440,9 +417,19 @@ impl Document {
         Ok(document)
     }
 
-    /// An unsigned statement. `salt` must be random.
+    /// The unsigned settings, without what the applications' records hold. `salt` must be random.
     pub fn draft(&self, cluster: &str, sequence: u64, salt: &[u8; 32]) -> Result<OwnerStatement, BodyError> {
-        let mut statement = statement::draft(cluster, sequence, self)?;
+        self.clone().without_records().draft_of_kind(cluster, Self::KIND, sequence, salt)
+    }
+
+    fn draft_of_kind(
+        &self,
+        cluster: &str,
+        kind: &str,
+        sequence: u64,
+        salt: &[u8; 32],
+    ) -> Result<OwnerStatement, BodyError> {
+        let mut statement = statement::draft_of_kind(cluster, kind, sequence, self)?;
         if !self.secrets.is_empty() {
             let mut secrets = self.secrets.clone();
             secrets.insert(SALT.into(), Redacted::new(hex(salt)));
@@ -558,13 +545,36 @@ impl fmt::Display for Change {
     }
 }
 
+/// Parses an operator's file, and refuses the tables that only commands write.
+pub(super) fn read_file(text: &str) -> Result<Table, SettingsError> {
+    let file: Table = text.parse().map_err(|error: toml::de::Error| {
+        let before = text.bytes().take(error.span().map_or(0, |span| span.start));
+        let line = 1 + before.filter(|byte| *byte == b'\n').count();
+        SettingsError::Syntax { line, problem: error.message().into() }
+    })?;
+    match file.keys().find_map(|table| Some((table, command_that_writes(table)?))) {
+        Some((table, command)) => {
+            Err(SettingsError::Invalid(format!("remove [{table}]: use `orama {command}` instead")))
+        }
+        None => Ok(file),
+    }
+}
+
+/// Returns `None` for a table that the operator edits.
+pub(super) fn command_that_writes(table: &str) -> Option<&'static str> {
+    if table == MEMBERS {
+        return Some("node label");
+    }
+    OF_COMMANDS.iter().find(|(name, _)| *name == table).map(|(_, command)| *command)
+}
+
 fn is_of_commands(table: &str) -> bool {
     OF_COMMANDS.iter().any(|(name, _)| *name == table)
 }
 
 /// Removes `key` from the tables at `path`, in which `*` stands for every name, and then the tables that this has emptied.
 /// Returns whether it has removed anything.
-fn remove_below(table: &mut Table, path: &[&str], key: &str) -> bool {
+pub(super) fn remove_below(table: &mut Table, path: &[&str], key: &str) -> bool {
     let Some((first, rest)) = path.split_first() else { return table.remove(key).is_some() };
     let mut has_removed = false;
     table.retain(|name, value| {

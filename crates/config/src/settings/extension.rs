@@ -1,10 +1,10 @@
-//! A revision of the settings that deployers have made. It is the owner's last revision, the base, with the owner's
+//! A revision of a record, or of the settings, that deployers have made. It is the owner's last revision, the base, with the owner's
 //! signatures, and one more line with the versions that deployers have signed since. It has a sequence number of its own, so
 //! it spreads and rolls out like any revision. The owner's next one takes those versions over. Pure.
 
 use std::collections::BTreeMap;
 
-use orama_protocol::statement::{Body as _, OwnerStatement};
+use orama_protocol::statement::{Body as _, OwnerStatement, record_name};
 use orama_wallet::Signature;
 use serde::{Deserialize, Serialize};
 
@@ -46,7 +46,8 @@ impl Parts {
     /// This verifies nothing.
     pub fn of(statement: &OwnerStatement) -> Self {
         let mut base = OwnerStatement { secret: None, ..statement.clone() };
-        let split = statement.body.rsplit_once(MARK).filter(|_| statement.kind == Document::KIND);
+        let has_versions = statement.kind == Document::KIND || record_name(&statement.kind).is_some();
+        let split = statement.body.rsplit_once(MARK).filter(|_| has_versions);
         let split = split.filter(|(_, line)| !line.contains('\n'));
         let read = split.and_then(|(body, line)| Some((body, serde_json::from_str::<Line>(line).ok()?)));
         let Some((body, line)) = read.filter(|(_, line)| !line.services.is_empty()) else {
@@ -87,7 +88,8 @@ impl Parts {
             {
                 return Err(Refusal::Malformed("a deployer's sequence number is out of range"));
             }
-            if !earlier.get(service).is_some_and(|earlier| deployments::continues(versions, earlier)) {
+            let continues = |earlier: &Vec<Version>| deployments::continues(versions, earlier, own - first);
+            if !earlier.get(service).is_some_and(continues) {
                 return Err(Refusal::Malformed("a deployer's list of versions is invalid"));
             }
             let text = self.text(service, *own, versions);

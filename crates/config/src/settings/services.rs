@@ -10,7 +10,7 @@ use orama_wallet::Address;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-const SERVICES_MAX: usize = 256;
+const SERVICES_MAX: usize = orama_protocol::statement::NODE_SERVICES_MAX;
 /// In one table, and the most that are verified for one service: each costs a key recovery.
 const SIGNATURES_MAX: usize = 64;
 const REVISION_DIGITS: usize = 12;
@@ -89,7 +89,7 @@ impl TryFrom<BTreeMap<String, Service>> for Services {
     }
 }
 
-pub(super) fn check_entry(name: &str, signatures: &[String]) -> Result<(), String> {
+pub(crate) fn check_entry(name: &str, signatures: &[String]) -> Result<(), String> {
     let allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     if !(1..=32).contains(&name.len()) || !name.bytes().all(allowed) {
         return Err(format!("{name:.40?} is not a service name; see `orama node status`"));
@@ -162,7 +162,12 @@ impl Service {
             None => shipped.clone(),
         };
         let policy = policy.with_mode(self.mode.unwrap_or(policy.seccomp.mode));
-        let Revision { changes, fixed_key, needs_signers, .. } = Revision::between(&shipped, &policy);
+        // Most services have no revision, and comparing system calls is slow.
+        let Revision { changes, fixed_key, needs_signers } = if policy == shipped {
+            Revision { changes: Vec::new(), fixed_key: None, needs_signers: false }
+        } else {
+            Revision::between(&shipped, &policy)
+        };
         if let Some(key) = fixed_key {
             let next = if shipped.is_deployed() { "remove the service first" } else { "publish a release" };
             return Err(format!("cannot change {key} of {name} on a running node; {next}"));

@@ -7,13 +7,11 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
 use std::path::{Component, Path, PathBuf};
 
-use super::budget::{Budget, Metered};
+use super::budget::{Budget, Metered, UNPACKED_BYTES_MAX};
 use super::no_room;
+use crate::invalid;
 use crate::manifest::TARGET_BYTES_MAX;
-use crate::{BYTES_MAX, invalid};
 
-/// Layers may replace each other's files, so an archive can be larger than its image.
-pub(super) const UNPACKED_BYTES_MAX: u64 = 2 * BYTES_MAX;
 const MEMBERS_MAX: usize = 10_000;
 /// The limit for the headers of all members, which end up in memory.
 const HEADERS_BYTES_MAX: u64 = 32 << 20;

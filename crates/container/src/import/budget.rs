@@ -4,9 +4,13 @@
 use std::cell::Cell;
 use std::io::{self, Read, Seek, SeekFrom};
 
-use crate::invalid;
 use crate::manifest::MANIFEST_BYTES_MAX;
+use crate::{BYTES_MAX, ENTRIES_MAX, invalid};
 
+/// Layers may replace each other's files, so an archive can be larger than its image.
+pub(super) const UNPACKED_BYTES_MAX: u64 = 2 * BYTES_MAX;
+/// A layer that changes the owner of all files has them once more.
+const WORK_ENTRIES_MAX: u64 = 2 * ENTRIES_MAX;
 /// Ordinary images unpack to less than ten times their size.
 const UNPACKED_RATIO: u64 = 100;
 const UNPACKED_BYTES: u64 = 2 << 30;
@@ -47,6 +51,10 @@ impl Budget {
         )
     }
 
+    pub fn left(&self) -> u64 {
+        self.left.get()
+    }
+
     pub fn spend(&self, amount: u64) -> io::Result<()> {
         self.left.set(self.left.get().checked_sub(amount).ok_or_else(|| invalid(&self.refusal))?);
         Ok(())
@@ -55,6 +63,10 @@ impl Budget {
 
 /// What all layers of an image may cost together.
 pub(super) struct Budgets {
+    /// The entries, with the folders that paths only imply.
+    pub entries: Budget,
+    /// The sizes of the files, against a limit that no archive's size raises.
+    pub bytes: Budget,
     /// The bytes of the uncompressed layers, with all that follows their last entries.
     pub layers: Budget,
     /// The sizes of the files, with the holes of sparse ones.
@@ -73,7 +85,10 @@ impl Budgets {
         let names = archive_bytes.saturating_add(NAME_BYTES).min(MANIFEST_BYTES_MAX);
         let steps = archive_bytes.saturating_add(STEPS);
         let over = |what, limit: u64| Budget::new(limit, format!("the {what} are over {} MiB", limit >> 20));
+        let together = |limit: String| format!("the layers together have more than {limit}");
         Self {
+            entries: Budget::new(WORK_ENTRIES_MAX, together(format!("{WORK_ENTRIES_MAX} files"))),
+            bytes: Budget::new(UNPACKED_BYTES_MAX, together(format!("{} GiB", UNPACKED_BYTES_MAX >> 30))),
             layers: Budget::unpacked(archive_bytes),
             contents: Budget::unpacked(archive_bytes),
             long_headers: over("long headers of all layers", long_headers),

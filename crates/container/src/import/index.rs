@@ -3,15 +3,16 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read};
+use std::time::Duration;
 
 use orama_policy::Entrypoint;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use sha2::{Digest as _, Sha256};
 
-use super::Hints;
 use super::archive::{Archive, decompress, no_image};
 use super::budget::{Budget, Metered};
+use super::{HealthCheck, Hints};
 use crate::{Hash, invalid};
 
 const DOCUMENT_BYTES_MAX: u64 = 4 << 20;
@@ -24,8 +25,11 @@ const VOLUMES_MAX: usize = 256;
 /// A longer name of an image is ignored. Registries allow less than half of this.
 const NAME_BYTES_MAX: usize = 1024;
 const NAME_KEYS: [&str; 2] = ["io.containerd.image.name", "org.opencontainers.image.ref.name"];
+/// Docker's defaults for a health check.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
+const SHELL: [&str; 2] = ["/bin/sh", "-c"];
 
-pub(super) struct Listing {
+pub(super) struct Description {
     pub layers: Vec<Layer>,
     /// The size of the archive, or of the layers in a folder.
     pub archive_bytes: u64,
@@ -34,9 +38,12 @@ pub(super) struct Listing {
 }
 
 pub(super) struct Layer {
+    /// The lowest has 1.
+    pub number: usize,
     blob: Blob,
     /// The digest of the uncompressed layer.
-    diff_id: Hash,
+    pub diff_id: Hash,
+    pub stored_bytes: u64,
 }
 
 #[derive(PartialEq)]
@@ -112,6 +119,40 @@ struct Process {
     exposed_ports: Option<BTreeMap<String, IgnoredAny>>,
     volumes: Option<BTreeMap<String, IgnoredAny>>,
     stop_signal: Option<String>,
+    healthcheck: Option<RawHealthCheck>,
+    shell: Option<Vec<String>>,
+}
+
+/// Times are in nanoseconds, and 0 means the default.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct RawHealthCheck {
+    test: Option<Vec<String>>,
+    timeout: Option<i64>,
+    start_period: Option<i64>,
+}
+
+impl RawHealthCheck {
+    /// Returns `None` for `HEALTHCHECK NONE`, and like Docker for a kind of test that it does not know.
+    fn resolve(self, shell: Option<Vec<String>>) -> Option<HealthCheck> {
+        let test = self.test?;
+        let (kind, words) = test.split_first().filter(|(_, words)| !words.is_empty())?;
+        let mut command = match kind.as_str() {
+            "CMD" => Vec::new(),
+            "CMD-SHELL" => {
+                shell.filter(|it| !it.is_empty()).unwrap_or_else(|| SHELL.map(String::from).into())
+            }
+            _ => return None,
+        };
+        command.extend_from_slice(words);
+        let time =
+            |nanos: Option<i64>| nanos.filter(|it| *it > 0).map(|it| Duration::from_nanos(it.unsigned_abs()));
+        Some(HealthCheck {
+            command,
+            timeout: time(self.timeout).unwrap_or(CHECK_TIMEOUT),
+            start_period: time(self.start_period).unwrap_or_default(),
+        })
+    }
 }
 
 impl Platform {
@@ -206,7 +247,7 @@ fn candidates(
     Err(too_many())
 }
 
-pub(super) fn read(archive: &Archive) -> io::Result<Listing> {
+pub(super) fn read(archive: &Archive) -> io::Result<Description> {
     let (mut foreign, mut usable) = (Vec::new(), Vec::<(Candidate, Configuration)>::new());
     let refusal = format!("its JSON files together are over {} MiB", ALL_DOCUMENTS_BYTES_MAX >> 20);
     let documents = Budget::new(ALL_DOCUMENTS_BYTES_MAX, refusal);
@@ -242,25 +283,30 @@ pub(super) fn read(archive: &Archive) -> io::Result<Listing> {
             "it has {has} layers and digests for {lists}; the limit is {LAYERS_MAX}"
         )));
     }
-    let layer = |(blob, diff_id): (Blob, &String)| digest(diff_id).map(|diff_id| Layer { blob, diff_id });
-    let layers = layers.into_iter().zip(&diff_ids).map(layer).collect::<io::Result<Vec<_>>>()?;
+    let layer = |(index, (blob, diff_id)): (usize, (Blob, &String))| {
+        Ok(Layer {
+            number: index + 1,
+            diff_id: digest(diff_id)?,
+            stored_bytes: blob.open(archive)?.limit(),
+            blob,
+        })
+    };
+    let layers = layers.into_iter().zip(&diff_ids).enumerate().map(layer).collect::<io::Result<Vec<_>>>()?;
     let archive_bytes = measure(archive, &layers)?;
     let (entrypoint, hints) = describe(configuration.config.unwrap_or_default(), name);
     if hints.volumes.len() > VOLUMES_MAX {
         return Err(invalid(format!("it has more than {VOLUMES_MAX} volumes")));
     }
-    Ok(Listing { layers, archive_bytes, entrypoint, hints })
+    Ok(Description { layers, archive_bytes, entrypoint, hints })
 }
 
-/// Returns the archive's size. It fails if a layer is missing, or if the compressed ones are out of proportion to it.
+/// Returns the archive's size. It fails if the compressed layers are out of proportion to it.
 fn measure(archive: &Archive, layers: &[Layer]) -> io::Result<u64> {
     let (mut distinct, mut compressed) = (BTreeMap::new(), 0_u64);
     for layer in layers {
-        let stored = layer.blob.open(archive)?;
-        let size = stored.limit();
-        distinct.insert(layer.diff_id, size);
-        if decompress(stored).is_ok_and(|(_, is_compressed)| is_compressed) {
-            compressed = compressed.saturating_add(size);
+        distinct.insert(layer.diff_id, layer.stored_bytes);
+        if decompress(layer.blob.open(archive)?).is_ok_and(|(_, is_compressed)| is_compressed) {
+            compressed = compressed.saturating_add(layer.stored_bytes);
         }
     }
     let bytes = archive.bytes().unwrap_or_else(|| distinct.into_values().fold(0, u64::saturating_add));
@@ -283,7 +329,8 @@ fn describe(process: Process, name: Option<String>) -> (Entrypoint, Hints) {
     tcp_ports.dedup();
     let volumes = process.volumes.into_iter().flat_map(BTreeMap::into_keys).collect();
     let stop_signal = process.stop_signal.filter(|signal| !signal.is_empty());
-    (entrypoint, Hints { name, tcp_ports, volumes, stop_signal })
+    let health_check = process.healthcheck.and_then(|check| check.resolve(process.shell));
+    (entrypoint, Hints { name, tcp_ports, volumes, stop_signal, health_check })
 }
 
 /// Hashes all that is read through it, unless its digest is not needed.
@@ -306,8 +353,28 @@ impl<R: Read> Hashing<R> {
 }
 
 impl Layer {
-    /// Gives the uncompressed layer to `apply`. Its result counts only if the digests are right.
+    /// The digest that the archive gives the layer as it is stored.
+    pub fn stored_digest(&self) -> Option<Hash> {
+        self.blob.digest
+    }
+
+    pub fn named(&self, error: &io::Error) -> io::Error {
+        io::Error::new(error.kind(), format!("layer {}: {error}", self.number))
+    }
+
+    /// Gives the uncompressed layer to `apply`, and returns its size. That succeeds only if the digests are right.
     pub fn read(
+        &self,
+        archive: &Archive,
+        unpacked: &Budget,
+        apply: impl FnOnce(&mut dyn Read) -> io::Result<()>,
+    ) -> io::Result<u64> {
+        let left = unpacked.left();
+        self.verify(archive, unpacked, apply).map_err(|error| self.named(&error))?;
+        Ok(left - unpacked.left())
+    }
+
+    fn verify(
         &self,
         archive: &Archive,
         unpacked: &Budget,

@@ -2,27 +2,15 @@
 //! have, and a folder keeps its content when a layer names it again. Links are followed within the root. Owners,
 //! extended attributes, devices and pipes are left out.
 
-use std::cell::Cell;
 use std::collections::{BTreeMap, HashSet};
-use std::io::{self, Read};
+use std::io;
 use std::ops::Range;
 
-use tar::EntryType;
-
-use super::Spool;
-use super::archive::UNPACKED_BYTES_MAX;
-use super::budget::{Budget, Budgets, Metered};
+use super::budget::Budgets;
+use super::listing::{Content, Item};
+use super::refused;
 use crate::manifest::{DEPTH_MAX, Entry, Kind, PATH_BYTES_MAX, check_limits, is_name, is_target};
-use crate::{ENTRIES_MAX, invalid};
 
-/// A layer that changes the owner of all files has them once more.
-const WORK_ENTRIES_MAX: u64 = 2 * ENTRIES_MAX;
-/// The limit for an entry's headers, which the tar crate holds in memory.
-const HEADER_BYTES_MAX: u64 = 1 << 20;
-/// The tar crate takes quadratic time for the holes of a file. Headers of this size list about 1,300.
-const SPARSE_HEADER_BYTES_MAX: u64 = 32 << 10;
-/// An entry's header, a pax header with 1 KiB of records, and the padding of the entry before.
-const USUAL_HEADER_BYTES: u64 = 2560;
 const STEP_BYTES: usize = 32;
 const WHITEOUT: &[u8] = b".wh.";
 const OPAQUE: &[u8] = b".wh..wh..opq";
@@ -60,9 +48,6 @@ pub(super) struct Flattened<'a> {
     layer: u32,
     /// The folders below which this layer has already hidden all that lower layers have.
     opaque: HashSet<Id>,
-    /// These count over all layers.
-    entries: Budget,
-    bytes: Budget,
     budgets: &'a Budgets,
 }
 
@@ -72,10 +57,6 @@ fn key(folder: Id, name: &[u8]) -> Key {
 
 fn keys_in(folder: Id) -> Range<Key> {
     key(folder, b"")..key(folder + 1, b"")
-}
-
-fn refused(path: &[u8], why: &str) -> io::Error {
-    invalid(format!("the path {:.200} {why}", path.escape_ascii().to_string()))
 }
 
 fn steps_of(path: &[u8]) -> u64 {
@@ -98,95 +79,34 @@ fn names_of(path: &[u8]) -> io::Result<Names> {
 
 impl<'a> Flattened<'a> {
     pub fn new(budgets: &'a Budgets) -> Self {
-        let over = |limit: String| format!("the layers together have more than {limit}");
-        Self {
-            nodes: BTreeMap::new(),
-            last_id: ROOT,
-            layer: 0,
-            opaque: HashSet::new(),
-            entries: Budget::new(WORK_ENTRIES_MAX, over(format!("{WORK_ENTRIES_MAX} files"))),
-            bytes: Budget::new(UNPACKED_BYTES_MAX, over(format!("{} GiB", UNPACKED_BYTES_MAX >> 30))),
-            budgets,
-        }
+        Self { nodes: BTreeMap::new(), last_id: ROOT, layer: 0, opaque: HashSet::new(), budgets }
     }
 
-    pub fn apply(&mut self, layer: &mut dyn Read, spool: &mut Spool) -> io::Result<()> {
+    pub fn begin_layer(&mut self) {
         self.layer += 1;
         self.opaque = HashSet::new();
-        // It is `None` while an entry's content is read.
-        let header_bytes = Cell::new(Some(0));
-        let count = |length: u64| {
-            header_bytes.set(header_bytes.get().map(|bytes: u64| bytes + length));
-            if header_bytes.get() > Some(HEADER_BYTES_MAX) {
-                return Err(invalid("the headers of a file are over 1 MiB"));
-            }
-            Ok(())
-        };
-        for entry in tar::Archive::new(Metered(layer, count)).entries()? {
-            let mut entry = entry?;
-            self.admit(&mut entry, header_bytes.take().unwrap_or_default())?;
-            self.add(&mut entry, spool)?;
-            io::copy(&mut entry, &mut io::sink())?;
-            header_bytes.set(Some(0));
-        }
-        Ok(())
     }
 
-    /// Checks an entry against the limits, before its content is read.
-    fn admit(&self, entry: &mut tar::Entry<'_, impl Read>, header_bytes: u64) -> io::Result<()> {
-        check_limits(0, entry.size())?;
-        self.entries.spend(1)?;
-        self.bytes.spend(entry.size())?;
-        self.budgets.contents.spend(entry.size())?;
-        self.budgets.long_headers.spend(header_bytes.saturating_sub(USUAL_HEADER_BYTES))?;
-        match entry.header().entry_type() {
-            EntryType::GNUSparse if header_bytes > SPARSE_HEADER_BYTES_MAX => {
-                Err(refused(&entry.path_bytes(), "is a sparse file with too many holes"))
-            }
-            // Asking these for their records would read all their content into memory. The tar crate returns the
-            // second only if it is in neither the ustar nor the GNU format.
-            EntryType::XGlobalHeader => Ok(()),
-            EntryType::XHeader => Err(refused(&entry.path_bytes(), "is a malformed pax header")),
-            _ => self.budgets.steps.spend(entry.pax_extensions()?.map_or(0, Iterator::count) as u64),
-        }
-    }
-
-    fn add(&mut self, entry: &mut tar::Entry<'_, impl Read>, spool: &mut Spool) -> io::Result<()> {
-        let (path, kind) = (entry.path_bytes().into_owned(), entry.header().entry_type());
-        let Some((parent, name)) = self.locate(&path)?.filter(|_| kind != EntryType::XGlobalHeader) else {
+    pub fn add(&mut self, &Item { path, mode, time, ref content, .. }: &Item<'_>) -> io::Result<()> {
+        let Some((parent, name)) = self.locate(path)?.filter(|_| !matches!(content, Content::GlobalHeader))
+        else {
             return Ok(());
         };
         if let Some(hidden) = name.strip_prefix(WHITEOUT) {
             self.white_out(&parent, (name != OPAQUE).then_some(hidden));
             return Ok(());
         }
-        let target = entry.link_name_bytes().unwrap_or_default().into_owned();
-        let mode = (entry.header().mode()? & 0o7777) as u16;
-        // A time before 1970 or after 2106 counts as none.
-        let time = entry.header().mtime().ok().and_then(|time| time.try_into().ok()).unwrap_or(0);
+        let mode = mode.ok_or_else(|| refused(path, "has a malformed mode"))?;
         let inode = |kind| Some(Inode { kind, mode, time });
-        let inode = match kind {
-            EntryType::Directory => inode(Kind::Folder),
-            EntryType::Regular if path.ends_with(b"/") => inode(Kind::Folder),
-            EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                if entry
-                    .pax_extensions()?
-                    .into_iter()
-                    .flatten()
-                    .flatten()
-                    .any(|it| it.key_bytes() == b"GNU.sparse.major")
-                {
-                    return Err(refused(&path, "is a sparse file in the pax format, which cannot be read"));
-                }
-                let (object, size) = spool.add(&mut *entry)?;
-                inode(Kind::File { size, sha256: *object.as_bytes() })
-            }
-            EntryType::Symlink if is_target(&target) => inode(Kind::Link(target)),
-            EntryType::Symlink => return Err(refused(&path, "is a link that Linux does not allow")),
-            EntryType::Link => self.linked(&target)?,
-            _ => None,
+        let inode = match *content {
+            Content::Folder => inode(Kind::Folder),
+            Content::File { size, sha256 } => inode(Kind::File { size, sha256 }),
+            Content::Link(target) if is_target(target) => inode(Kind::Link(target.into())),
+            Content::Link(_) => return Err(refused(path, "is a link that Linux does not allow")),
+            Content::HardLink(target) => self.linked(target)?,
+            Content::Special | Content::GlobalHeader => None,
         };
-        let folder = self.make_folder(&parent)?.ok_or_else(|| refused(&path, "leads through a file"))?;
+        let folder = self.make_folder(&parent)?.ok_or_else(|| refused(path, "leads through a file"))?;
         match inode {
             Some(inode) => _ = self.put(folder, &name, inode)?,
             None => _ = self.nodes.remove(&key(folder, &name)),
@@ -275,7 +195,7 @@ impl<'a> Flattened<'a> {
                 }
                 Some(_) => return Ok(None),
                 None => {
-                    self.entries.spend(1)?;
+                    self.budgets.entries.spend(1)?;
                     self.put(folder, name, IMPLIED_FOLDER)?
                 }
             };

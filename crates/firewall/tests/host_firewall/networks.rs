@@ -59,7 +59,7 @@ fn cluster() -> ([Host; 2], [Host; 3]) {
         node.run(ROOT, || {
             std::fs::write("/proc/sys/net/ipv4/conf/all/rp_filter", "1").unwrap();
             confinement::apply("mesh0", [10, 0, 0]).unwrap();
-            apply_with_networks("mesh0", &openings, &[], &[], Some(&networks(node.number))).unwrap();
+            apply_with_networks("mesh0", &openings, &[], &[], &[], Some(&networks(node.number))).unwrap();
             own_network::prepare_node().unwrap();
         });
     }
@@ -136,7 +136,7 @@ fn clients_reach_each_service_at_its_own_port_80() {
     for (limits, closed) in
         [(&[(mesh(2), Limit::OnlyTcp(7500))][..], &[][..]), (&[], &[(mesh(2), node_port(WEB))])]
     {
-        first.run(ROOT, || apply_with_networks("mesh0", &[], limits, closed, Some(&networks))).unwrap();
+        first.run(ROOT, || apply_with_networks("mesh0", &[], limits, closed, &[], Some(&networks))).unwrap();
         assert!(reaches(second, at, (web, 80)).is_none() && reaches(first, at, (web, 80)).is_some());
     }
 }
@@ -203,7 +203,8 @@ fn no_other_traffic_is_tracked_and_a_connection_outlasts_new_rules() {
     let mut near = web.run(WEB, || TcpStream::connect_timeout(&name(CLOSED).into(), PATIENCE)).unwrap();
     let mut far = listener.accept().unwrap().0;
     for node in [first, second] {
-        node.run(ROOT, || apply_with_networks("mesh0", &[], &[], &[], Some(&networks(node.number)))).unwrap();
+        node.run(ROOT, || apply_with_networks("mesh0", &[], &[], &[], &[], Some(&networks(node.number))))
+            .unwrap();
     }
     far.set_read_timeout(Some(PATIENCE))
         .and_then(|()| near.write_all(b"x"))

@@ -154,7 +154,7 @@ pub(super) fn readiness(
 ) -> Readiness {
     let Some(table) = table else { return Readiness::None };
     let raw = table.get_ref();
-    let timeout = seconds(report, "timeout_seconds", &raw.timeout_seconds, 60);
+    let timeout = seconds(report, "timeout_seconds", &raw.timeout_seconds, crate::START_TIMEOUT.as_secs());
     match (&raw.notify, &raw.tcp, &raw.http) {
         (Some(notify), None, None) if *notify.get_ref() => return Readiness::Notify { timeout },
         (None, Some(_), None) | (None, None, Some(_)) => {}

@@ -91,6 +91,9 @@ fn useless(capability: Capability, profile: &Profile<'_>) -> Option<&'static str
 /// A number from 1 to 1023 where a port may stand. A service that reads a configuration file may have it there.
 fn any_low_port(profile: &Profile<'_>) -> bool {
     let (policy, raw) = (&profile.policy, &profile.raw);
+    if policy.network().is_some_and(|network| network.ports.iter().any(|port| *port < 1024)) {
+        return true;
+    }
     if let Some(ports) = &policy.landlock.tcp_bind {
         return ports.iter().any(|port| *port < 1024) || !policy.filesystem.readable.is_empty();
     }

@@ -178,21 +178,13 @@ fn probes(list: &mut Findings<'_>, profile: &Profile<'_>) {
                 format!("the {what} probe reaches a service with [network] only at its own address");
             list.warn("unreachable-probe", span.clone(), message, "use `${wg_ip}`");
         }
-        if let (Some(ports), Some(port)) = (&policy.landlock.tcp_bind, port(probe))
+        if let (Some(ports), Some(port)) = (&policy.landlock.tcp_bind, probe.port())
             && !ports.contains(&port)
         {
             let message = format!("the {what} probe uses port {port}, which [landlock] does not let it bind");
             list.warn("unreachable-probe", span, message, format!("add {port} to `tcp_bind`"));
         }
     }
-}
-
-/// The port that a probe asks.
-fn port(probe: &Probe) -> Option<u16> {
-    let (Probe::Tcp(address) | Probe::Http(address)) = probe;
-    let text = address.to_string();
-    let authority = text.strip_prefix("http://").unwrap_or(&text).split('/').next()?;
-    authority.rsplit(':').next()?.parse().ok()
 }
 
 fn mode(list: &mut Findings<'_>, profile: &Profile<'_>) {

@@ -9,11 +9,11 @@ use crate::rules::{Comparison, Condition};
 use crate::space::Space;
 use crate::spec::Rlimit;
 use crate::verdict::may;
-use crate::{CLOSED_SOCKETS, LOCAL_PORTS, ORPHANED_SOCKETS};
+use crate::{CLOSED_SOCKETS, LOCAL_PORTS, Mode, ORPHANED_SOCKETS, Policy};
 
 pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     let (policy, raw) = (&profile.policy, &profile.raw);
-    if !uses_ip(profile) {
+    if !uses_ip(policy) {
         return;
     }
     // The gateway passes connections to every service.
@@ -34,7 +34,7 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
         Rlimit::Nofile(files) => Some(*files),
         _ => None,
     });
-    let tables = if has_many_tables(profile) { policy.cgroup.pids.unwrap_or(u64::MAX) } else { 1 };
+    let tables = if has_many_tables(policy) { policy.cgroup.pids.unwrap_or(u64::MAX) } else { 1 };
     let open = files.unwrap_or(u64::MAX).saturating_mul(tables);
     let open_max = LOCAL_PORTS - CLOSED_SOCKETS - ORPHANED_SOCKETS;
     if open <= open_max {
@@ -54,26 +54,36 @@ pub(super) fn lint(list: &mut Findings<'_>, profile: &Profile<'_>) {
     list.warn("all-ports", span, message, hint);
 }
 
+impl Policy {
+    /// Returns whether its filter lets it open IP sockets. In audit mode it refuses none.
+    pub fn may_open_ip_sockets(&self) -> bool {
+        self.seccomp.mode == Mode::Audit || allows_ip(self)
+    }
+}
+
 /// Whether the service can open IP sockets in the node's network namespace.
-fn uses_ip(profile: &Profile<'_>) -> bool {
+fn uses_ip(policy: &Policy) -> bool {
+    !policy.namespaces.net && policy.network().is_none() && allows_ip(policy)
+}
+
+fn allows_ip(policy: &Policy) -> bool {
     // AF_INET and AF_INET6 of linux/socket.h.
-    let opens = |family| allows(profile, Sysno::socket, 0, u64::from(u32::MAX), family);
-    !profile.policy.namespaces.net && profile.policy.network().is_none() && [2, 10].into_iter().any(opens)
+    [2, 10].into_iter().any(|family| allows(policy, Sysno::socket, 0, u64::from(u32::MAX), family))
 }
 
 /// The limit of open files is one of a table, and each process has its own; threads can get one.
-fn has_many_tables(profile: &Profile<'_>) -> bool {
+fn has_many_tables(policy: &Policy) -> bool {
     const CLONE_FILES: u64 = 0x400;
     const CLOSE_RANGE_UNSHARE: u64 = 2;
-    allows(profile, Sysno::fork, 0, 0, 0)
-        || allows(profile, Sysno::vfork, 0, 0, 0)
-        || allows(profile, Sysno::clone, 0, CLONE_FILES, 0)
-        || allows(profile, Sysno::unshare, 0, CLONE_FILES, CLONE_FILES)
-        || allows(profile, Sysno::close_range, 2, CLOSE_RANGE_UNSHARE, CLOSE_RANGE_UNSHARE)
+    allows(policy, Sysno::fork, 0, 0, 0)
+        || allows(policy, Sysno::vfork, 0, 0, 0)
+        || allows(policy, Sysno::clone, 0, CLONE_FILES, 0)
+        || allows(policy, Sysno::unshare, 0, CLONE_FILES, CLONE_FILES)
+        || allows(policy, Sysno::close_range, 2, CLOSE_RANGE_UNSHARE, CLOSE_RANGE_UNSHARE)
 }
 
 /// With these bits of one argument, whatever the others are.
-fn allows(profile: &Profile<'_>, call: Sysno, index: u8, mask: u64, value: u64) -> bool {
+fn allows(policy: &Policy, call: Sysno, index: u8, mask: u64, value: u64) -> bool {
     let condition = Condition { index, wide: false, comparison: Comparison::MaskedEq(mask), value };
-    Space::of(&[condition]).is_none_or(|space| may(&profile.policy.seccomp, call, &space))
+    Space::of(&[condition]).is_none_or(|space| may(&policy.seccomp, call, &space))
 }

@@ -83,7 +83,8 @@ fn the_documentation_is_complete() {
     for field in schema["properties"].as_object().expect("properties").keys() {
         // These exclude other sections of the example.
         let is_apart = ["https", "job", "network", "root", "task"].contains(&field.as_str())
-            && document.contains(&format!("### `[{field}"));
+            && document.contains(&format!("### `[{field}"))
+            || field == "instances" && document.contains("### `instances`");
         assert!(is_apart || example.get(field).is_some(), "the example has no `{field}`");
     }
     let definitions = schema["definitions"].as_object().expect("definitions");

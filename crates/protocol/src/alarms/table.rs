@@ -187,6 +187,14 @@ alarms! {
     AlarmPrefix::KILLED = "killed-SERVICE", "docs/operate/rollout.md#from-audit-to-enforce",
         "the service restarts",
         "if the service needs that call, revise its profile";
+    /// The service has answered a request for `/` with 5xx, or not at all, five times in a row.
+    AlarmPrefix::HTTP = "http-SERVICE", "docs/operate/readiness.md#a-service-with-a-domain",
+        "it answers again, or restarts",
+        "read its log with `orama node logs NODE --service SERVICE`";
+    /// Within five minutes, at least 10 and 5 % of the service's requests through this node's gateway got a 5xx.
+    AlarmPrefix::REQUESTS = "requests-SERVICE", "docs/operate/https.md#what-can-go-wrong",
+        "fewer have failed in the last five minutes",
+        "see `orama ps`, and read its log with `orama logs SERVICE`";
     /// The last run of the job has failed.
     AlarmPrefix::JOB = "job-SERVICE", "docs/operate/jobs.md#what-can-go-wrong",
         "a run succeeds, or an operator stops it",
@@ -343,6 +351,10 @@ alarms! {
     AlarmName::FIREWALL = "firewall", "docs/operate/diagnosis.md#alarms-about-the-agent",
         "a later change succeeds",
         "run `orama node reboot NODE`";
+    /// A service from before the update has no `tcp_connect`, and can still write to Olric and unpin IPFS content.
+    AlarmName::UNLISTED_PORTS = "unlisted-ports", "docs/operate/services.md#services-without-a-port-list",
+        "each such profile is revised",
+        "add `tcp_connect` to the profile, and run `orama service apply FILE`";
     /// The node could not close its enrollment port.
     AlarmName::ENROLLMENT_PORT = "enrollment-port", "docs/operate/diagnosis.md#alarms-about-the-agent",
         "the node reboots",

@@ -1,6 +1,6 @@
 //! Prepares and starts a task: one of the profile's commands, in the service's sandbox and a cgroup of its own.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::{BorrowedFd, OwnedFd};
 
 use orama_policy::Task;
 
@@ -40,5 +40,17 @@ impl Prepared {
     pub fn spawn_task(&self, stdout: OwnedFd, stderr: OwnedFd) -> Result<Running, SpawnError> {
         self.write_files()?;
         spawn::on_spawner(move || spawn::start(self, &self.argv, Streams { stdin: None, stdout, stderr }))?
+    }
+
+    /// Like [`Self::spawn_task`], with the temporary folders of the running service whose pidfd is given. A health check
+    /// finds the service's sockets and pid files there.
+    pub fn spawn_probe(
+        &self,
+        service: BorrowedFd<'_>,
+        stdout: OwnedFd,
+        stderr: OwnedFd,
+    ) -> Result<Running, SpawnError> {
+        let streams = Streams { stdin: None, stdout, stderr };
+        spawn::on_spawner(move || spawn::start_beside(self, &self.argv, streams, Some(service)))?
     }
 }

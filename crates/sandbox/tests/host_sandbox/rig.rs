@@ -32,6 +32,8 @@ pub struct Rig {
     pub sections: String,
     /// Further lines of [filesystem].
     pub filesystem: String,
+    /// Further lines of [root], if it has a root of its own.
+    pub root: String,
     pub readable: Vec<PathBuf>,
     pub libraries: Vec<PathBuf>,
     pub seccomp: String,
@@ -88,6 +90,7 @@ impl Rig {
             name: format!("probe-{pid}-{number}"),
             sections: String::new(),
             filesystem: String::new(),
+            root: String::new(),
             readable: Vec::new(),
             libraries: Vec::new(),
             seccomp: AUDIT.to_owned(),
@@ -126,7 +129,8 @@ impl Rig {
             true => {
                 text.replace(&format!("readable = {:?}", self.readable), "")
                     .replace("\"files\"]", "\"files\", \"daemon\", \"workers\", \"runtime\"]")
-                    + "[root]\nprograms = ['/bin']\nomit = ['/etc/shadow']"
+                    + "[root]\nprograms = ['/bin']\nomit = ['/etc/shadow']\n"
+                    + &self.root
             }
             false => text,
         };

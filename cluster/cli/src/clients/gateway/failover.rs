@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use orama_protocol::errors::ErrorCode;
 use orama_protocol::gateway::{CLUSTER_PATH, DEGRADED_HEADER};
 use orama_protocol::retry::{self, KEY_HEADER, OUTAGE_LIMIT};
+use orama_protocol::statement::APPLICATION_HEADER;
 use ureq::Body;
 use ureq::http::Response;
 
@@ -51,8 +52,9 @@ impl Client {
         let Some(patience) = self.patience else { return self.accept(path, send(&[])).and_then(read) };
         // Other callers show their own progress, or own the screen.
         let is_patient = patience > BRIEF_PATIENCE;
-        let headers =
+        let mut headers =
             headers(is_read, is_patient).map_err(|error| CallError::of(self.url(path), error.into()))?;
+        headers.extend(self.application.clone().map(|name| (APPLICATION_HEADER, name)));
         let mut waiting = None;
         loop {
             let attempt = || send(&headers);

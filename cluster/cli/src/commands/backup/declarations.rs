@@ -1,18 +1,17 @@
 //! Adds the services that a lost cluster had declared to a new one, before their data is restored. Release signers approve
 //! a declaration for one cluster only, so one that they had approved is approved again if this wallet's signature is enough.
 
-use orama_config::settings::Document;
 use orama_config::settings::declarations::{Declaration, resolve};
 use orama_config::settings::services::Resolved;
 use orama_policy::Policy;
 use orama_protocol::profiles::ReleaseProfile;
-use orama_protocol::statement::{Body as _, ClusterStatements};
+use orama_protocol::statement::ClusterStatements;
 use orama_wallet::Address;
 
 use super::revisions::{Former, check_sole_signer};
 use crate::clients::gateway::Gateway;
 use crate::commands::config::services::holders;
-use crate::commands::config::{self, declarations, homes};
+use crate::commands::config::{self, declarations, homes, revision};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::shared::consent::Consent;
@@ -75,12 +74,9 @@ pub fn restore(
             Failure::new(Exit::Failed, format!("cannot restore the service {service}: {error}"))
         })?;
     }
-    let mut draft = config::draft(&state, &after)?;
-    if let Some(owner) = statement::position(&state, Document::KIND)?.1 {
-        draft = statement::signed(draft, wallet, &owner, Some(gateway), output)?;
-    }
+    let sent = revision::send(gateway, &state, &revision::drafts(&state, &after)?, &|| Ok(wallet), output)?;
     // Their credentials come later, with those of the other services.
-    declarations::await_listed(gateway, &statement::send(gateway, &draft)?, &names)?;
+    declarations::await_listed(gateway, &sent.delivery, &names)?;
     Ok(left)
 }
 

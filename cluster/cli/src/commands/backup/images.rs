@@ -10,7 +10,7 @@ use super::revisions::Former;
 use super::source::{Chosen, unreadable};
 use super::takeover;
 use crate::clients::gateway::Gateway;
-use crate::commands::config::{self, declarations};
+use crate::commands::config::{self, declarations, revision};
 use crate::commands::service::upload;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -64,11 +64,8 @@ pub fn restore(
             version.returned = true;
             let after = settings.with_versions(&name, std::slice::from_ref(&version));
             let after = after.map_err(|error| Failure::because(Exit::Failed, &error))?;
-            let draft = (config::draft(&state, &after)?, statement::owner_of(&state)?);
-            statement::send(
-                gateway,
-                &statement::sign_draft(gateway, draft, &|| Ok(&chosen.wallet), output)?,
-            )?;
+            let drafts = revision::drafts(&state, &after)?;
+            revision::send(gateway, &state, &drafts, &|| Ok(&chosen.wallet), output)?;
         }
         restored.insert(part.name.clone(), format!("version {} of {name}", version.number));
     }

@@ -7,16 +7,16 @@ use orama_backup::Backup;
 use orama_config::settings::declarations::Declaration;
 use orama_config::settings::deployments::Version;
 use orama_config::settings::extension::Parts;
+use orama_config::settings::merged::Merged;
 use orama_config::settings::services::{Resolved, Service};
 use orama_config::settings::{Document, Scope, Settings};
 use orama_policy::Policy;
 use orama_protocol::backup::Dump;
 use orama_protocol::profiles::ReleaseProfile;
-use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement};
+use orama_protocol::statement::{Body as _, ClusterStatements, OwnerStatement, record_name};
 use orama_wallet::Address;
 use orama_wallet::owner::{Owner, SEPARATOR};
 
-use super::recovery::setting;
 use crate::clients::gateway::Gateway;
 use crate::commands::config::services::{holders, release_profile};
 use crate::failure::Failure;
@@ -41,17 +41,23 @@ pub struct Revision {
 impl Former {
     /// Returns `None` unless the backup has settings that an owner has signed, since a node can forge a backup.
     pub fn of(dump: &Dump, backup: &Backup, wallet: Address) -> Option<Self> {
-        let stored = setting(dump, &format!("statement:{}", Document::KIND))?;
-        let statement = OwnerStatement { secret: None, ..serde_json::from_str(stored).ok()? };
         let owner = Owner::of(wallet, backup.manifest.successions.as_deref()).ok()?;
-        let parts = Parts::of(&statement);
-        owner.verify_ever(&parts.base.text(), &statement.signatures.join(SEPARATOR)).ok()?;
-        parts.verify(statement.sequence).ok()?;
-        let document = Document::of(&statement).ok()?;
+        let is_signed = |statement: &OwnerStatement| {
+            let parts = Parts::of(statement);
+            owner.verify_ever(&parts.base.text(), &statement.signatures.join(SEPARATOR)).is_ok()
+                && parts.verify(statement.sequence).is_ok()
+        };
+        let mut statements = orama_config::statement::in_dump(dump);
+        statements.retain(|it| it.kind == Document::KIND || record_name(&it.kind).is_some());
+        statements.sort_by_key(|it| it.kind != Document::KIND);
+        let cluster = statements.first().filter(|it| is_signed(it))?.cluster.clone();
+        // An application whose record is forged, or is another cluster's, is left out.
+        statements.retain(|it| it.cluster == cluster && is_signed(it));
+        let document = Merged::of(&statements).ok()?.document;
         let declarations = document.declarations().unwrap_or_default();
         let deployed = document.deployments().unwrap_or_default().into_iter();
         let versions = deployed.filter_map(|(name, mut all)| Some((name, all.pop()?))).collect();
-        Some(Self { settings: document.lenient().0, declarations, versions, cluster: statement.cluster })
+        Some(Self { settings: document.lenient().0, declarations, versions, cluster })
     }
 
     /// Returns what applied to each service on its node in `homes`, or else to the whole cluster. It names the rest. A

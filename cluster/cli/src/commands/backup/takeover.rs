@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use orama_config::settings::credentials::INHERITED;
+use orama_config::settings::homes::Home;
 use orama_config::settings::{Document, Scope};
 use orama_policy::{Common, Policy, State};
 use orama_protocol::backup::{
@@ -18,9 +19,10 @@ use super::recovery::cell;
 use super::revisions::{Former, Revision};
 use super::source::Chosen;
 use crate::clients::gateway::Gateway;
+
 use crate::commands::config;
-use crate::commands::config::homes;
 use crate::commands::config::services::holders;
+use crate::commands::config::{homes, revision};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::shared::selection::address_of;
@@ -245,13 +247,10 @@ pub fn take_over(
     if before.changes(&after).is_empty() {
         return Ok(false);
     }
-    let mut draft = config::draft(&state, &after)?;
-    if let Some(owner) = statement::position(&state, Document::KIND)?.1 {
-        draft = statement::signed(draft, wallet, &owner, Some(gateway), output)?;
-    }
-    statement::send(gateway, &draft)?;
+    let sent = revision::send(gateway, &state, &revision::drafts(&state, &after)?, &|| Ok(wallet), output)?;
+    let is_new = |home: &Home| sent.has_settings && home.generation == sent.delivery.sequence;
     // A node takes the data for the generation that it knows.
-    for (name, home) in after.homes().iter().filter(|(_, home)| home.generation == draft.sequence) {
+    for (name, home) in after.homes().iter().filter(|(_, home)| is_new(home)) {
         homes::await_record(gateway, (name, &home.node), home.generation)?;
     }
     Ok(true)

@@ -8,7 +8,7 @@ use orama_protocol::statement::{
 };
 use serde_json::json;
 
-use super::{Part, Proposal, base, lines, verified};
+use super::{Part, Proposal, base, lines, verify};
 use crate::clients::gateway::Gateway;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -65,17 +65,26 @@ pub fn revert(
 ) -> Result<Proposal, Failure> {
     let (state, scope) = (statement::state_with_secrets(&gateway)?, part.scope(&gateway)?);
     let (earlier, current) = (find_or_none(&gateway, number, &state)?, base(&state, &scope)?);
-    let file = earlier.without_credentials().with_placements_since(&current).part(&scope).to_string();
+    let file = earlier
+        .with_placements_since(&current)
+        .with_records_of(&current)
+        .without_credentials()
+        .part(&scope)
+        .to_string();
     let after = Document::parse_part(&file, &current, &scope).map_err(|error| {
         let next = match error {
             SettingsError::NoSecret(_) => {
-                "save it with `orama config get --revision NUMBER`, fill in the secrets, and apply it"
+                "save it with `orama config get --revision NUMBER`, fill in the secrets, and apply it with --replace"
             }
-            _ => "save it with `orama config get --revision NUMBER`, correct it, and apply it",
+            _ => "save it with `orama config get --revision NUMBER`, correct it, and apply it with --replace",
         };
         Failure::new(Exit::Failed, format!("cannot revert: {}", text::printable(&error.to_string(), 1000)))
             .next(next)
     })?;
+    for key in log_urls_with_a_kept_secret(&current, &after) {
+        let key = text::printable(&key, 200);
+        output.warning(&format!("{key} changes, and the current password or token goes to that receiver"));
+    }
     let proposal = Proposal::new(gateway, state, after, output)?;
     if proposal.changes.iter().any(|change| {
         ["backup.endpoint", "backup.bucket"].contains(&change.key.as_str()) && change.to.is_some()
@@ -83,6 +92,16 @@ pub fn revert(
         output.warning("the bucket changes, but keeps the current credentials; check `orama backup status`");
     }
     Ok(proposal)
+}
+
+/// Returns each changed `logs.url` whose table has a secret. Old secrets are not kept, so it is that of another URL.
+fn log_urls_with_a_kept_secret(current: &Document, after: &Document) -> Vec<String> {
+    let all = Document::default().changes(after);
+    let has_secret = |table: &str| {
+        all.iter().any(|it| matches!(it.key.strip_prefix(table), Some("logs.password" | "logs.token")))
+    };
+    let changed = current.changes(after).into_iter().map(|change| change.key);
+    changed.filter(|key| key.strip_suffix("logs.url").is_some_and(has_secret)).collect()
 }
 
 /// Revision 0, which comes before the first, has no settings.
@@ -93,6 +112,10 @@ fn find_or_none(
 ) -> Result<Document, Failure> {
     match (number, state.latest(Document::KIND).map_or(0, |it| Parts::of(it).base.sequence)) {
         (Some(0), _) | (None, 1) => Ok(Document::default()),
-        _ => verified(state, &find(gateway, number)?),
+        _ => {
+            let statement = find(gateway, number)?;
+            verify(state, &statement)?;
+            Document::of(&statement).map_err(|error| Failure::because(Exit::Failed, &error))
+        }
     }
 }

@@ -13,7 +13,7 @@ use orama_protocol::gateway::FleetReport;
 use orama_protocol::service_data::OwnData;
 use orama_protocol::statement::ClusterStatements;
 
-use super::services::release_policies;
+use super::services::{holders, release_policies, resolve};
 use crate::clients::gateway::Gateway;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -83,7 +83,17 @@ pub fn await_record(
 /// Returns the profiles of the cluster's releases. One that cannot be read is left out with a warning.
 pub fn policies(gateway: &Gateway, state: &ClusterStatements, output: &Output) -> Vec<Policy> {
     let names = BTreeSet::from_iter(state.nodes.values().flat_map(|node| node.profiles.keys()));
-    let read = names.into_iter().flat_map(|name| release_policies(gateway, state, name));
+    // The profile of a declared service is its declaration, which spares a request for each.
+    let declared = super::document(state).ok().and_then(|it| it.declarations().ok()).unwrap_or_default();
+    let release = (!declared.is_empty()).then(|| super::declarations::release(gateway, state).ok()).flatten();
+    let of_declaration = |name: &str| {
+        let profile = declared.get(name)?.within(name, release.as_ref()?);
+        let is_in_use = holders(state, name).iter().all(|(_, it)| it.base == profile.sha256());
+        is_in_use.then(|| vec![resolve(&Service::default(), &profile, &state.cluster).map(|it| it.policy)])
+    };
+    let read = names
+        .into_iter()
+        .flat_map(|name| of_declaration(name).unwrap_or_else(|| release_policies(gateway, state, name)));
     read.filter_map(|policy| policy.map_err(|failure| output.warning(failure.what())).ok()).collect()
 }
 

@@ -9,6 +9,7 @@ use orama_protocol::statement::{
 };
 use serde_json::json;
 
+use super::revision::Sent;
 use super::{document, members, sequence};
 use crate::clients::gateway::{self, Gateway};
 use crate::failure::{Exit, Failure};
@@ -71,6 +72,15 @@ pub fn wait(
     unfinished_nodes: impl FnMut(&ClusterStatements) -> Result<Vec<String>, Failure>,
 ) -> Result<(), Failure> {
     wait_while_kept(gateway, revision, |_| false, unfinished_nodes)
+}
+
+/// Like [`wait`]. A change that is only in applications' records is not replaced by later settings.
+pub fn wait_for(
+    gateway: &Gateway,
+    sent: &Sent,
+    unfinished_nodes: impl FnMut(&ClusterStatements) -> Result<Vec<String>, Failure>,
+) -> Result<(), Failure> {
+    wait_while_kept(gateway, sent.delivery.sequence, |_| !sent.has_settings, unfinished_nodes)
 }
 
 /// Like [`wait`], and it goes on after a later revision that `is_kept` accepts.

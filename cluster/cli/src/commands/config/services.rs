@@ -8,12 +8,14 @@ use orama_policy::{Change, Direction, Policy, diff};
 use orama_protocol::agent::Status;
 use orama_protocol::alarms::AlarmPrefix;
 use orama_protocol::profiles::{NODE_PROFILE_PATH, ProfileChange, ProfileInUse, ReleaseProfile};
-use orama_protocol::statement::{ClusterStatements, Delivery};
+use orama_protocol::statement::{ClusterStatements, record_kind};
 
 use super::progress;
+use super::revision::Sent;
 use crate::clients::gateway::{self, Gateway};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::shared::{previous_release, volumes};
 use crate::suggest;
 use crate::text::printable;
 
@@ -182,6 +184,22 @@ pub fn is_taken_over(gateway: &Gateway, state: &ClusterStatements, name: &str) -
 }
 
 impl Group {
+    /// Fails if `wanted` would hide or split a volume. It is compared with the profile that the nodes run, where their
+    /// reports identify that, since the settings may hold a failed revision whose new volumes need not be kept.
+    fn check_volumes(&self, wanted: &Resolved, state: &ClusterStatements) -> Result<(), Failure> {
+        let reports = holders(state, &self.release.service).into_iter().map(|(_, report)| report);
+        let in_use = BTreeSet::from_iter(reports.filter(|it| it.run).map(|it| &it.revision));
+        if in_use == BTreeSet::from([&wanted.revision]) {
+            return Ok(());
+        }
+        let declared = Service::default();
+        let earlier = if in_use == BTreeSet::from([&None]) { &declared } else { &self.before };
+        match earlier.resolve(&self.release, &state.cluster) {
+            Ok(earlier) => volumes::check_revision(&earlier.policy, &wanted.policy),
+            Err(_) => Ok(()),
+        }
+    }
+
     /// Fails if these nodes would run the service without a credential that its profile names.
     pub fn check_credentials(&self, settings: &Document, cluster: &str) -> Result<(), Failure> {
         let name = &self.release.service;
@@ -234,7 +252,9 @@ impl Review {
                 output.warning(&format!("no node has the service {name} yet"));
             }
             let groups = affected(gateway, state, name, [old, new], has_new_credentials)?;
-            let has_failed = holders.iter().any(|(_, it)| it.change == ProfileChange::Reverted);
+            // Only a new version tries a failed version again.
+            let has_failed =
+                holders.iter().any(|(_, it)| it.change == ProfileChange::Reverted && !it.is_behind);
             if has_failed && groups.is_empty() {
                 output.warning(&format!("the last rollout of {name} failed, and new settings try it again"));
             }
@@ -242,6 +262,11 @@ impl Review {
             let open = holders.iter().filter(|(_, it)| unchanged && it.change != ProfileChange::Done);
             review.followed.extend(open.map(|(id, _)| ((*id).clone(), name.clone())));
             for group in groups {
+                let wanted = resolve(&group.after, &group.release, &state.cluster)?;
+                if group.after.profile.is_some() {
+                    previous_release::check_profile(&wanted.policy, state)?;
+                }
+                group.check_volumes(&wanted, state)?;
                 review.add_if_startable(&group, documents, &state.cluster, output)?;
             }
         }
@@ -318,38 +343,52 @@ impl Review {
         Ok(())
     }
 
-    fn follow_removals(&self, gateway: &Gateway, delivery: &Delivery) -> Result<(), Failure> {
+    fn follow_removals(&self, gateway: &Gateway, sent: &Sent) -> Result<(), Failure> {
         if self.removed.is_empty() {
             return Ok(());
         }
-        progress::wait(gateway, delivery.sequence, |state| {
+        let delivery = &sent.delivery;
+        progress::wait_for(gateway, sent, |state| {
             let left = self.removed.iter().flat_map(|name| holders(state, name)).map(|(id, _)| id.clone());
             Ok(left.filter(|id| delivery.nodes.get(id).is_some_and(|it| it.has)).collect())
         })
     }
 
+    /// Returns the command that withdraws the change of this service.
+    fn undoing(&self, name: &str, state: &ClusterStatements) -> String {
+        if self.added.contains(name) {
+            suggest::command(&["service", "remove", name])
+        } else if state.latest(&record_kind(name)).is_some() {
+            suggest::command(&["service", "apply", "PREVIOUS_PROFILE"])
+        } else {
+            suggest::command(&["config", "revert"])
+        }
+    }
+
     /// Waits until the nodes that have the settings have taken on their changes or are removed, and prints each step once.
-    pub fn follow(&self, gateway: &Gateway, delivery: &Delivery, output: &Output) -> Result<(), Failure> {
-        self.follow_removals(gateway, delivery)?;
+    pub fn follow(&self, gateway: &Gateway, sent: &Sent, output: &Output) -> Result<(), Failure> {
+        self.follow_removals(gateway, sent)?;
+        let delivery = &sent.delivery;
         let reached = self.followed.iter().filter(|(id, _)| delivery.nodes.get(id).is_some_and(|it| it.has));
         // With the last line about each.
         let mut open: BTreeMap<_, _> = reached.map(|pair| (pair, String::new())).collect();
         if open.is_empty() {
             return Ok(());
         }
-        progress::wait(gateway, delivery.sequence, |state| {
+        progress::wait_for(gateway, sent, |state| {
             let mut failed = Vec::new();
             open.retain(|(id, name), said| {
                 let Some(node) = state.nodes.get(id) else { return state.silent.contains_key(id) };
                 let in_use = node.profiles.get(name);
-                let Some(in_use) = in_use.filter(|it| it.sequence >= delivery.sequence) else { return true };
+                let Some(in_use) = in_use.filter(|it| sent.is_seen(name, it)) else { return true };
                 let step = match in_use.change {
                     ProfileChange::Waiting => "waits for its turn".to_owned(),
                     ProfileChange::Trying => "is on trial".to_owned(),
+                    ProfileChange::Done if in_use.is_standby => "is on standby".to_owned(),
                     ProfileChange::Done if !in_use.run => "is off".to_owned(),
                     ProfileChange::Done => format!("runs in {} mode, {}", in_use.mode, revision(in_use)),
                     ProfileChange::Reverted | ProfileChange::Refused | ProfileChange::Stopped => {
-                        let failure = failure(id, (name, self.added.contains(name)), in_use);
+                        let failure = failure(id, name, &self.undoing(name, state), in_use);
                         failed.push((in_use.change == ProfileChange::Stopped, failure));
                         return true;
                     }
@@ -373,13 +412,9 @@ fn revision(in_use: &ProfileInUse) -> String {
     in_use.revision.as_ref().map_or_else(|| "the release's profile".into(), |it| format!("revision {it}"))
 }
 
-fn failure(id: &str, (name, is_added): (&str, bool), in_use: &ProfileInUse) -> Failure {
+fn failure(id: &str, name: &str, revert: &str, in_use: &ProfileInUse) -> Failure {
     let (state, why) = (in_use.change.as_str(), in_use.detail.as_deref().unwrap_or("no reason was given"));
     let status = suggest::command(&["service", "status", name]);
-    let revert = match is_added {
-        true => suggest::command(&["service", "remove", name]),
-        false => suggest::command(&["config", "revert"]),
-    };
     Failure::new(Exit::Failed, printable(&format!("cannot roll out {name}: {id} {state}: {why}"), 1000)).next(
         format!(
             "see `{status}`; correct the profile and apply it again, or withdraw it with `{revert}`; \

@@ -62,6 +62,30 @@ pub fn unsigned_labels(settings: &Settings, node_id: &str, labels: &[String], ou
     }
 }
 
+/// Returns the revision at which `get` has printed this file.
+fn revision_of(file: &str) -> Option<u64> {
+    file.lines().find_map(|line| match line.trim() {
+        NO_REVISION => Some(0),
+        line => line.strip_prefix(REVISION)?.parse().ok(),
+    })
+}
+
+/// Warns of the keys in `after` that a file from `get` lacks: the operator may have deleted their lines to remove them.
+pub fn kept_keys(file: &str, after: &Document, scope: &Scope, output: &Output) {
+    if revision_of(file).is_none() {
+        return;
+    }
+    let Ok(replaced) = Document::parse_unreviewed(file, after, scope) else { return };
+    let changes = after.part(scope).changes(&replaced.part(scope));
+    let keys = Vec::from_iter(changes.iter().filter(|it| it.to.is_none()).map(|it| it.key.as_str()));
+    if !keys.is_empty() {
+        output.warning(&format!(
+            "keys that the file lacks keep their values: {}; `orama config unset KEY` removes one",
+            printable(&keys.join(", "), 1000)
+        ));
+    }
+}
+
 /// Warns if `changes` overwrite what has changed since `get` printed `file`.
 pub fn overwrites(
     file: &str,
@@ -70,18 +94,16 @@ pub fn overwrites(
     state: &ClusterStatements,
     output: &Output,
 ) {
-    let revision = |line: &str| match line.trim() {
-        NO_REVISION => Some(0),
-        line => line.strip_prefix(REVISION)?.parse::<u64>().ok(),
-    };
     let current = sequence(state);
-    let Some(fetched) = file.lines().find_map(revision).filter(|it| *it < current) else { return };
+    let Some(fetched) = revision_of(file).filter(|it| *it < current) else { return };
     let then = match fetched {
         0 => Some(Document::default()),
         _ => history::find(gateway, Some(fetched)).ok().and_then(|it| Document::of(&it).ok()),
     };
     // Without secrets, which the history lacks, and without the labels' members, which no file has.
-    let [then, now] = [then, document(state).ok()].map(|it| it.map(|it| it.part(&Scope::Cluster)));
+    let now = document(state).ok();
+    let then = then.zip(now.as_ref()).map(|(then, now)| then.with_records_of(now));
+    let [then, now] = [then, now].map(|it| it.map(|it| it.part(&Scope::Cluster)));
     let since = then.zip(now).map(|(then, now)| then.changes(&now));
     // If that revision is no longer kept, any change may overwrite a later one.
     let is_newer = |key: &&str| since.as_ref().is_none_or(|since| since.iter().any(|it| it.key == *key));

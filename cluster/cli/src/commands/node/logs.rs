@@ -15,7 +15,7 @@ use serde_json::json;
 use self::reader::{Batch, Reader};
 use super::manage::cannot_read;
 use super::service_name;
-use super::several::Nodes;
+use super::several::{self, Nodes};
 use crate::clients::gateway::Gateway;
 use crate::failure::Failure;
 use crate::output::Output;
@@ -36,6 +36,12 @@ pub struct LogsArgs {
     /// One service, or `agent` [default: all].
     #[arg(long, value_name = "NAME", value_parser = service_name)]
     service: Option<String>,
+    #[command(flatten)]
+    options: LogOptions,
+}
+
+#[derive(Args)]
+pub struct LogOptions {
     /// Show the last N matching lines of each log, at most 1000 [default: 100; 1000 with --since].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=LOG_LINES_MAX as i64))]
     lines: Option<u16>,
@@ -46,8 +52,8 @@ pub struct LogsArgs {
     #[arg(long, value_name = "TEXT", value_parser = grep)]
     grep: Option<String>,
     /// Keep printing new lines until Ctrl-C. Gaps are reported on stderr.
-    #[arg(long)]
-    follow: bool,
+    #[arg(short, long)]
+    pub follow: bool,
 }
 
 pub type Logs = BTreeMap<String, String>;
@@ -70,7 +76,7 @@ fn time(line: &str) -> Option<Timestamp> {
     line.split(' ').next()?.parse().ok()
 }
 
-impl LogsArgs {
+impl LogOptions {
     fn lines(&self) -> usize {
         let default = if self.since.is_some() { LOG_LINES_MAX } else { LOG_LINES_DEFAULT };
         self.lines.map_or(default, usize::from)
@@ -82,12 +88,27 @@ impl LogsArgs {
 }
 
 pub fn run(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    if args.follow {
-        return follow(args, gateway, output);
+    show(&args.nodes.chosen(gateway)?, args.service.as_deref(), &args.options, gateway, output)
+}
+
+/// Prints these nodes' logs of one service, or of all.
+pub fn show(
+    chosen: &[Node],
+    service: Option<&str>,
+    options: &LogOptions,
+    gateway: &Gateway,
+    output: &Output,
+) -> Result<(), Failure> {
+    let timestamps = chosen.len() > 1 || output.lines();
+    if options.follow {
+        let readers = chosen.iter().map(|node| Reader::new(node, service, options, gateway, timestamps));
+        return follow(readers.collect(), output);
     }
+    let read = |node: &Node| Reader::new(node, service, options, gateway, timestamps).read();
+    let mut batches = several::concurrently(chosen, read).into_iter();
     let mut all = Vec::new();
-    let ended = args.nodes.each(gateway, output, |node, several| {
-        let logs = warned(Reader::new(args, node, gateway, several).read()?, output);
+    let ended = several::each_of(chosen, output, |node, several| {
+        let logs = warned(batches.next().expect("each node has a batch")?, output);
         match several {
             true => all.push((label(node, output), logs)),
             false => output.answer(&json!(logs), &render(&logs)),
@@ -98,15 +119,15 @@ pub fn run(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Fa
     ended
 }
 
-fn follow(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Failure> {
-    let chosen = args.nodes.chosen(gateway)?;
-    let several = chosen.len() > 1;
-    let (send, batches) = sync_channel(chosen.len());
+fn follow(readers: Vec<Reader<'_>>, output: &Output) -> Result<(), Failure> {
+    let nodes = readers.len();
+    let several = nodes > 1;
+    let (send, batches) = sync_channel(nodes);
     std::thread::scope(|scope| {
         // One thread each: an unreachable node delays no other, and resumes at its cursor when it is back.
-        for node in &chosen {
-            let (send, mut reader) =
-                (send.clone(), Reader::new(args, node, gateway, several || output.lines()));
+        for mut reader in readers {
+            let node = reader.node;
+            let send = send.clone();
             scope.spawn(move || {
                 let poll = Wait::up_to(Duration::MAX).every(POLL_EVERY);
                 loop {
@@ -123,7 +144,7 @@ fn follow(args: &LogsArgs, gateway: &Gateway, output: &Output) -> Result<(), Fai
         let collect = Wait::up_to(Duration::MAX).every(COLLECT_FOR);
         while collect.again_quietly() {
             let mut all = Vec::new();
-            for (node, batch) in batches.try_iter().take(2 * chosen.len()) {
+            for (node, batch) in batches.try_iter().take(2 * nodes) {
                 match batch {
                     Ok(batch) => {
                         started = true;

@@ -91,32 +91,9 @@ impl Nodes {
         &self,
         gateway: &Gateway,
         output: &Output,
-        mut work: impl FnMut(&Node, bool) -> Result<(), Failure>,
+        work: impl FnMut(&Node, bool) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let chosen = self.chosen(gateway)?;
-        if let [only] = &chosen[..] {
-            return work(only, output.lines());
-        }
-        let (mut failed, mut no_gateway) = (Vec::new(), None);
-        for node in &chosen {
-            if let Err(failure) = work(node, true) {
-                output.failure(&failure);
-                failed.push(node.to_string());
-                no_gateway = failure.no_gateway;
-            }
-        }
-        if failed.is_empty() {
-            return Ok(());
-        }
-        let what = format!(
-            "the command failed on {} of {} nodes: {}",
-            failed.len(),
-            chosen.len(),
-            failed.join(", ")
-        );
-        let mut failure = Failure::new(Exit::Failed, what).next("see the errors above");
-        failure.no_gateway = no_gateway;
-        Err(failure)
+        each_of(&self.chosen(gateway)?, output, work)
     }
 
     /// Like [`Self::each`], for work with one result per node: see [`Output::for_node`].
@@ -128,6 +105,43 @@ impl Nodes {
     ) -> Result<(), Failure> {
         self.each(gateway, output, |node, _| output.for_node(&node.name(), |output| work(node, output)))
     }
+}
+
+/// Like [`Nodes::each`], for nodes that are already chosen.
+pub fn each_of(
+    chosen: &[Node],
+    output: &Output,
+    mut work: impl FnMut(&Node, bool) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    if let [only] = chosen {
+        return work(only, output.lines());
+    }
+    let (mut failed, mut no_gateway) = (Vec::new(), None);
+    for node in chosen {
+        if let Err(failure) = work(node, true) {
+            output.failure(&failure);
+            failed.push(node.to_string());
+            no_gateway = failure.no_gateway;
+        }
+    }
+    if failed.is_empty() {
+        return Ok(());
+    }
+    let what =
+        format!("the command failed on {} of {} nodes: {}", failed.len(), chosen.len(), failed.join(", "));
+    let mut failure = Failure::new(Exit::Failed, what).next("see the errors above");
+    failure.no_gateway = no_gateway;
+    Err(failure)
+}
+
+/// Asks each node in a thread of its own, so that a slow one delays no other. The results have the order of `nodes`.
+pub fn concurrently<N: Sync, T: Send>(nodes: &[N], ask: impl Fn(&N) -> T + Sync) -> Vec<T> {
+    let ask = &ask;
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(nodes.iter().map(|node| scope.spawn(move || ask(node))));
+        let results = threads.into_iter().map(|thread| thread.join());
+        results.map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
 }
 
 /// Before a command is repeated that has been refused for this long.

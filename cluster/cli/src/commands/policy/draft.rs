@@ -34,7 +34,7 @@ pub struct DraftArgs {
     /// Unit file, or the output of `systemctl cat`.
     #[arg(value_name = "UNIT", required_unless_present = "image", requires = "uid")]
     unit: Option<PathBuf>,
-    /// Write the profile that `orama deploy` would write for this container image instead.
+    /// Write the profile that `orama deploy` would write for this container image instead, without `instances`.
     #[arg(long, value_name = "IMAGE", requires = "name", conflicts_with_all = ["unit", "uid", "root", "instance"])]
     image: Option<PathBuf>,
     /// User ID of the service on a node; must be unique among the profiles.
@@ -67,7 +67,7 @@ fn of_image(args: &DraftArgs, output: &Output) -> Result<ExitCode, Failure> {
     let name = container::service_name(args.name.as_deref().unwrap_or_default())
         .map_err(|why| Failure::new(Exit::Usage, "cannot use this --name").next(why))?;
     let image = container::read(&args.image.clone().unwrap_or_default(), output)?;
-    let profile = container::draft(&name, image.hints(), output);
+    let profile = container::draft(&name, image.hints(), None, &Default::default(), output);
     output.answer(&json!({ "profile": profile, "todo": [] }), profile.trim_end());
     Ok(ExitCode::SUCCESS)
 }

@@ -35,6 +35,9 @@ pub struct ApprovalArgs {
     /// Take the release signers' signatures from this file; if some are missing, write it for `orama service sign`.
     #[arg(long, value_name = "FILE")]
     approvals: Option<PathBuf>,
+    /// The command prints a summary of its own, so what is approved is shown in full only before a question.
+    #[arg(skip)]
+    pub(super) has_summary: bool,
 }
 
 impl ApprovalArgs {
@@ -144,7 +147,9 @@ fn gather(
         return Ok(open.signatures);
     }
     if args.approve && open.missing()?.is_some() {
-        open.describe(false, output)?;
+        if !(args.has_summary && change.consent.is_given()) {
+            open.describe(false, output)?;
+        }
         change.consent.ask("you approve this as a release signer")?;
         open.sign(Wallet::find_once(&change.wallet, wallet)?, output)?;
     }

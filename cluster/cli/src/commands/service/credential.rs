@@ -101,8 +101,8 @@ fn check_used(
     let used = BTreeSet::from_iter(policies.iter().flat_map(|policy| policy.credentials()));
     let mut refused = Vec::new();
     for name in values.keys().filter(|name| !used.contains(name.as_str())) {
-        match lines.get(name) {
-            Some(line) => refused.push(format!("{name} ({line})")),
+        match lines.iter().find(|(variable, _)| credentials::credential_name(variable) == *name) {
+            Some((variable, line)) => refused.push(format!("{variable} ({line})")),
             None => output.warning(&format!("the profile of {service} does not use {name} yet")),
         }
     }

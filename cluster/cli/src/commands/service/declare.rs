@@ -14,12 +14,12 @@ use super::{Cluster, ProfileFile, Rollout, approvals, invalid};
 use crate::clients::gateway::Gateway;
 use crate::commands::config::declarations::{self, refused};
 use crate::commands::config::services::{holders, is_taken_over};
-use crate::commands::config::{self, ChangeArgs, Proposal, homes};
+use crate::commands::config::{self, ChangeArgs, Proposal, homes, revision};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::shared::selection::address_of;
-use crate::shared::statement;
 use crate::shared::wallet::Wallet;
+use crate::shared::{statement, volumes};
 use crate::suggest;
 use crate::text::printable;
 
@@ -60,18 +60,21 @@ pub(super) fn declared(
     }
     let mut declaration = Declaration::new(text, Vec::new());
     let declared = declaration.within(name, &declarations::release(gateway, state)?);
-    file.parse(&declared)?;
+    crate::shared::previous_release::check_profile(&file.parse(&declared)?, state)?;
     let mut others = homes::policies(gateway, state, output);
     // A revision may have given a declared service other names and ports.
     for (other, it) in declarations::of(&current)? {
-        let revised =
-            current.service(&Scope::Cluster, &other).resolve(&it.within(&other, &declared), &state.cluster);
-        if let Ok(revised) = revised {
+        let service = current.service(&Scope::Cluster, &other);
+        let is_known = service.profile.is_none() && others.iter().any(|it| it.name == other);
+        if !is_known && let Ok(revised) = service.resolve(&it.within(&other, &declared), &state.cluster) {
             others.retain(|it| it.name != other);
             others.push(revised.policy);
         }
     }
     let policy = declarations::check(&declared, &others, state).map_err(|why| refused(&why))?.policy;
+    if earlier.is_none() {
+        volumes::check_guarded(&policy)?;
+    }
     let values = current.credentials().remove(name).flatten().unwrap_or_default();
     policy.check_credentials(|name| values.get(name)).map_err(|why| {
         let set = suggest::command(&["service", "credential", name, "NAME", "--file", "FILE"]);
@@ -85,7 +88,9 @@ pub(super) fn declared(
         approvals::collect_for_declaration(&state.cluster, declared, earlier, rollout, wallet, output)?;
     let mut after = current.with_declaration(name, Some(declaration)).map_err(invalid)?;
     after = placed_in(after, scope, name)?;
-    if is_new && policy.state() == State::OneCopy && !after.homes().contains_key(name) {
+    // A command that was interrupted before the declaration may have left a first home, which has no data.
+    let needs_home = after.homes().get(name).is_none_or(|home| home.is_first);
+    if is_new && policy.state() == State::OneCopy && needs_home {
         let home = first_home(&policy, &after, gateway, state)?;
         output.progress(&format!("{name} gets its home on {}", home.node));
         after = after.with_home(name, &home);
@@ -114,8 +119,9 @@ fn is_taken(file: &ProfileFile<'_>) -> Failure {
 fn check_name(file: &ProfileFile<'_>, state: &ClusterStatements) -> Result<(), Failure> {
     let holders = holders(state, &file.name);
     let Some((id, _)) = holders.first() else { return Ok(()) };
-    let stays =
-        |it: &ProfileInUse| it.sequence == config::sequence(state) && it.change != ProfileChange::Waiting;
+    let stays = |it: &ProfileInUse| {
+        revision::is_current(state, &file.name, it) && it.change != ProfileChange::Waiting
+    };
     if holders.iter().any(|(_, in_use)| stays(in_use)) {
         return Err(is_taken(file));
     }
@@ -160,7 +166,10 @@ fn may_roll_back(state: &ClusterStatements) -> bool {
 pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<(), Failure> {
     let (name, state) = (&args.service, statement::state_with_secrets(&gateway)?);
     let current = config::signed(&state)?;
-    let after = if !declarations::of(&current)?.contains_key(name) {
+    let is_declared = declarations::of(&current)?.contains_key(name);
+    let after = if !is_declared && has_leftovers(name, &state, &current)? {
+        current.without_service(name)
+    } else if !is_declared {
         let what = printable(&format!("cannot remove {name}: no such service was added"), 200);
         let disable = suggest::command(&["service", "disable", name]);
         return Err(Failure::new(Exit::NotFound, what)
@@ -190,6 +199,12 @@ pub fn remove(args: &RemoveArgs, gateway: Gateway, output: &Output) -> Result<()
         &OnceCell::new(),
         output,
     )
+}
+
+/// Returns whether the settings still name an application whose removal was interrupted after its record.
+fn has_leftovers(name: &str, state: &ClusterStatements, current: &Document) -> Result<bool, Failure> {
+    let is_removed = revision::merged(state)?.records.contains_key(name) && holders(state, name).is_empty();
+    Ok(is_removed && !current.has_service_of(&Document::default(), name).map_err(invalid)?)
 }
 
 fn cannot_remove(name: &str, exit: Exit, why: &str) -> Failure {
@@ -223,7 +238,7 @@ fn check_removal(
     state.silent.keys().next().map_or(Ok(()), |id| Err(unknown(id)))?;
     let settings = current.lenient().0;
     for (id, node) in &state.nodes {
-        let is_current = node.profiles.get(name).is_some_and(|it| it.sequence == config::sequence(state));
+        let is_current = node.profiles.get(name).is_some_and(|it| revision::is_current(state, name, it));
         let status = homes::status(gateway, id)?;
         let data = status.own_data.and_then(|mut all| all.remove(name)).filter(|_| is_current);
         let has_copy = data.ok_or_else(|| unknown(id))?.has_copy;

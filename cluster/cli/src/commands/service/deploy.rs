@@ -1,38 +1,41 @@
 //! `orama deploy`: finds or writes the profile of an image, and declares or revises its service. `versions` does the rest.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use orama_config::settings::declarations::Declaration;
 use orama_config::settings::services::Service;
 use orama_config::settings::{Document, Scope};
 use orama_container::Image;
-use orama_policy::{Policy, State};
+use orama_policy::{Instances, Policy, State};
+use orama_protocol::statement::record_kind;
 
+use super::variables::PlainArgs;
 use super::versions::{self, Deployment};
-use super::{Cluster, ProfileFile, Rollout, amend, credential, declare, deployer, invalid};
-use crate::commands::config::{declarations, homes};
+use super::{
+    Cluster, ProfileFile, Rollout, amend, credential, declare, deployer, http_port, invalid, summary,
+};
+use crate::clients::gateway::Gateway;
+use crate::commands::config::{self, declarations, homes};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::shared::connection::Connection;
 use crate::shared::consent::Consent;
 use crate::shared::container;
 use crate::shared::credentials::EnvFile;
+use crate::shared::instances::{self, with_instances};
+use crate::shared::volumes;
 use crate::suggest;
-use crate::text::printable;
-
-/// The sections of a profile's explanation that say what it grants.
-const GRANTS: [&str; 4] = ["Files", "Network", "Rights", "Limits"];
 
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   docker save shop:latest | orama deploy - --name shop --yes
-  orama deploy shop.tar --name shop --domain shop.example.com --env-file .env
+  orama deploy shop.tar --name shop --domain shop.example.com --env-file .env --var LOG_LEVEL=info
   orama deploy shop.tar --name shop --dry-run
 
-Exit codes: 0 every node runs it, 1 it failed, 2 the image or the profile is invalid, 4 signatures are missing, 6 a node is
+Exit codes: 0 its nodes run it, 1 it failed, 2 the image or the profile is invalid, 4 signatures are missing, 6 a node is
 off or has not finished.")]
 pub struct DeployArgs {
     /// A Docker or OCI archive or folder, or `-` for standard input.
@@ -46,9 +49,20 @@ pub struct DeployArgs {
     /// Serve it at https://NAME, with a certificate that the cluster gets. Adds the name to the profile. Repeatable.
     #[arg(long, value_name = "NAME", value_parser = host_name)]
     domain: Vec<String>,
+    /// The port at which it answers those requests by HTTP, if the image's ports do not tell.
+    #[arg(long, requires = "domain", value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+    /// Run it on this many nodes, or on `all`. Sets the profile's `instances` [default for a new one without volumes: 1].
+    #[arg(long, value_name = "N")]
+    instances: Option<Instances>,
+    /// Keep this folder of the image, with a home and backups. Adds it to the profile's `volumes`. Repeatable.
+    #[arg(long, value_name = "PATH", value_parser = volumes::volume_path)]
+    volume: Vec<String>,
     /// Set a credential for each NAME=VALUE in this .env file, and add its variable to the profile.
     #[arg(long, value_name = "FILE")]
     env_file: Option<PathBuf>,
+    #[command(flatten)]
+    plain: PlainArgs,
     #[command(flatten)]
     rollout: Rollout,
 }
@@ -60,13 +74,26 @@ fn host_name(text: &str) -> Result<String, &'static str> {
 }
 
 pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Result<(), Failure> {
-    let DeployArgs { image, name, profile, domain, env_file, mut rollout } = args;
+    let DeployArgs {
+        image,
+        name,
+        profile,
+        domain,
+        mut port,
+        instances,
+        volume,
+        env_file,
+        plain,
+        mut rollout,
+    } = args;
     let EnvFile { values, lines } = credential::read_env_file(env_file.as_deref())?;
+    let plain = plain.read()?;
     let (path, name) = (profile.unwrap_or_else(|| format!("{name}.toml").into()), &name);
     // A wrong key is reported before the image is read, and the settings are read after that long wait.
-    deployer::state(&connection.with_key()?, name)?;
-    let image = container::read(&image, output)?;
-    let mut cluster = Cluster::open(connection, &rollout.nodes, |gateway| deployer::state(gateway, name))?;
+    let read_own = |gateway: &Gateway| deployer::state(&gateway.only_for(Some(name)), name);
+    read_own(&connection.with_key()?)?;
+    let image = container::read_version(&image, name, output)?;
+    let mut cluster = Cluster::open(connection, &rollout.nodes, read_own)?;
     if cluster.gateway.deployer().is_some() && !values.is_empty() {
         let what = format!("cannot deploy {name}: a deployer sets no credentials");
         return Err(Failure::new(Exit::Unauthorized, what).next("leave out --env-file"));
@@ -76,18 +103,42 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
     let declared = declarations::of(&current)?.remove(name).map(|it| it.profile);
     let in_use = declared.map(|declared| current.service(&Scope::Cluster, name).profile.unwrap_or(declared));
     let is_first = in_use.is_none();
+    // A removed application still has its record, and a first profile needs a uid that no other has.
+    if is_first && cluster.state.latest(&record_kind(name)).is_some() {
+        cluster.state = deployer::state(&cluster.gateway, name)?;
+    }
     let is_new_file = path.symlink_metadata().is_err();
+    let lacks_port = |port: Option<u16>| port.is_none() && !domain.is_empty();
+    if is_new_file && is_first && lacks_port(port) {
+        port = http_port::choose(name, &image.hints().tcp_ports)?;
+    }
     if is_new_file {
-        create_profile(&path, name, in_use.as_deref(), &image, output)?;
+        // A machine that lacks the file gets the profile that the cluster has.
+        let text = in_use.clone().unwrap_or_else(|| {
+            let text = draft(&cluster, name, &image, port, &volume, output);
+            if instances.is_none() { instances::drafted(text, &cluster.state, output) } else { text }
+        });
+        create_profile(&path, &text, output)?;
     }
     let mut file = ProfileFile::read(&path)?;
-    check_variable_names(&lines, &file.text)?;
     let written = file.text.clone();
-    let amended = amend::with_names(&written, &domain);
-    match amended.and_then(|text| amend::with_variables(&text, cluster.credentials.keys())) {
+    if lacks_port(port) {
+        port = http_port::choose(name, &amend::ports_for_https(&written))?;
+    }
+    let amended = amend::with_names(&written, &domain, port)
+        .and_then(|text| with_instances(&text, instances))
+        .and_then(|text| volumes::with_volumes(&text, &volume))
+        .and_then(|text| amend::with_plain_variables(&text, &plain))
+        .and_then(|text| amend::with_secret_variables(&text, lines.keys()));
+    let has_additions = !domain.is_empty()
+        || instances.is_some()
+        || !volume.is_empty()
+        || !plain.is_empty()
+        || !lines.is_empty();
+    match amended {
         Ok(text) => file.text = text,
         // Parsing it below names the line.
-        Err(_) if domain.is_empty() && cluster.credentials.is_empty() => {}
+        Err(_) if !has_additions => {}
         Err(why) => return Err(declarations::refused(&format!("cannot add to {}: {why}", path.display()))),
     }
     // A file that this command writes has its flags from the start, unless the profile is refused with them.
@@ -102,14 +153,32 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
             failure
         }
     };
-    let checked = |cluster: &Cluster| {
-        let policy =
-            file.parse(&declarations::release(&cluster.gateway, &cluster.state)?).map_err(without_flags)?;
-        check(&policy, name, &path, &image).map(|()| policy)
+    // Only a change of the profile or the credentials is checked against the other applications.
+    let is_only_version = in_use == file.portable().ok() && cluster.credentials.is_empty();
+    let current = if is_only_version || cluster.gateway.deployer().is_some() {
+        cluster.gateway = cluster.gateway.only_for(Some(name));
+        current
+    } else {
+        cluster.state = deployer::state(&cluster.gateway, name)?;
+        cluster.settings(name)?
+    };
+    let dry_run = rollout.change.dry_run;
+    let shows_lints = dry_run || in_use != file.portable().ok();
+    let checked = |cluster: &Cluster| -> Result<Policy, Failure> {
+        let release = declarations::release(&cluster.gateway, &cluster.state)?;
+        let policy = file.parse(&release).map_err(without_flags)?;
+        check(&policy, name, &path, &image)?;
+        volumes::check_wanted(&volume, &policy, &image).map_err(without_flags)?;
+        volumes::warn_of_unlisted(&policy, &image.hints().volumes, output);
+        if shows_lints {
+            summary::show_lints(&file, &release, output);
+        }
+        Ok(policy)
     };
 
     let (wallet, mut consent) = (OnceCell::new(), Consent::GIVEN);
     rollout.approval.approve_by_default();
+    rollout.approval.has_summary = true;
     let after = if cluster.gateway.deployer().is_some() {
         if in_use != Some(file.portable()?) || cluster.scope != Scope::Cluster {
             let what = format!("cannot deploy {name}: a deployer changes neither its profile nor its nodes");
@@ -121,6 +190,9 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
         current
     } else if let Some(in_use) = in_use {
         let policy = checked(&cluster)?;
+        if dry_run {
+            summary::show_grants(&policy, output);
+        }
         let scope = std::mem::replace(&mut cluster.scope, Scope::Cluster);
         cluster.selected = cluster.state.nodes.keys().cloned().collect();
         let mut after = current.clone();
@@ -135,12 +207,12 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
         placed_again(after, &policy, &scope, &cluster)?
     } else {
         let policy = checked(&cluster)?;
-        output.progress(&format!("the profile of {name} grants this:"));
-        let sections = orama_policy::explain(&policy).into_iter().filter(|it| GRANTS.contains(&it.title));
-        sections
-            .flat_map(|it| it.lines)
-            .for_each(|line| output.progress(&printable(&format!("  {}", line.text), 300)));
-        if !rollout.change.dry_run {
+        if dry_run || !rollout.change.consent.is_given() {
+            summary::show_grants(&policy, output);
+        } else {
+            summary::show_summary(&policy, output);
+        }
+        if !dry_run {
             let consent = std::mem::replace(&mut rollout.change.consent, Consent::GIVEN);
             consent
                 .ask(&format!("{name} is added with this profile, which you approve as a release signer"))?;
@@ -168,15 +240,27 @@ pub fn deploy(args: DeployArgs, connection: &Connection, output: &Output) -> Res
     Ok(())
 }
 
-/// A machine that lacks the file gets the profile that the cluster has.
-fn create_profile(
-    path: &Path,
+/// Returns a first profile, without the image's health check while a node runs release 0.6. That release does not run the
+/// check, so one that cannot pass would go unnoticed until the next update, and then stop the service.
+fn draft(
+    cluster: &Cluster,
     name: &str,
-    in_use: Option<&str>,
     image: &Image,
+    port: Option<u16>,
+    volumes: &[String],
     output: &Output,
-) -> Result<(), Failure> {
-    let text = in_use.map_or_else(|| container::draft(name, image.hints(), output), str::to_owned);
+) -> String {
+    let mut hints = image.hints().clone();
+    hints.volumes.extend_from_slice(volumes);
+    if !cluster.state.nodes.values().all(|node| node.reads_records) && hints.health_check.take().is_some() {
+        output.warning("the image's HEALTHCHECK is left out, since a node still runs release 0.6");
+    }
+    let declared =
+        config::document(&cluster.state).ok().and_then(|it| it.declarations().ok()).unwrap_or_default();
+    container::draft(name, &hints, port, &declared.values().filter_map(Declaration::uid).collect(), output)
+}
+
+fn create_profile(path: &Path, text: &str, output: &Output) -> Result<(), Failure> {
     orama_files::create(path, text.as_bytes(), 0o666).map_err(|error| {
         Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display()))
             .next("name another file with --profile")
@@ -189,18 +273,6 @@ fn save(path: &Path, text: &str) -> Result<(), Failure> {
     let target = path.canonicalize().unwrap_or_else(|_| path.into());
     orama_files::replace(&target, text.as_bytes(), 0o644)
         .map_err(|error| Failure::new(Exit::Failed, format!("cannot write {}: {error}", path.display())))
-}
-
-/// A credential that the profile uses already needs no variable of its own name.
-fn check_variable_names(lines: &BTreeMap<String, String>, profile: &str) -> Result<(), Failure> {
-    for (name, line) in lines {
-        if !orama_policy::is_variable_name(name) && !amend::uses_credential(profile, name) {
-            let why = "a variable has letters, digits and _, and begins with neither a digit nor LD_";
-            return Err(Failure::new(Exit::Usage, format!("cannot set {name} ({line}): {why}"))
-                .next("rename it or remove that line; nothing was changed"));
-        }
-    }
-    Ok(())
 }
 
 fn check(policy: &Policy, name: &str, path: &Path, image: &Image) -> Result<(), Failure> {

@@ -1,14 +1,13 @@
-//! `orama service deployer`: the keys with which CI deploys one service, and how such a key signs a version.
+//! `orama service deployer`: the keys with which CI deploys one service.
 
 use std::cell::OnceCell;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use orama_config::settings::Document;
 use orama_config::settings::deployers::{Deployer, Key};
-use orama_config::settings::deployments::Version;
-use orama_config::settings::{Document, extension};
 use orama_protocol::Redacted;
-use orama_protocol::statement::{Body as _, ClusterStatements, Delivery};
+use orama_protocol::statement::ClusterStatements;
 use orama_wallet::Address;
 use serde_json::json;
 
@@ -21,8 +20,6 @@ use crate::shared::statement;
 use crate::text::{self, printable};
 use crate::{bounded, suggest};
 
-/// A version is signed this many times at most, if other changes of the settings keep coming first.
-const TRIES: usize = 10;
 const FILE_LIMIT_BYTES: u64 = 1024;
 
 #[derive(Subcommand)]
@@ -165,34 +162,4 @@ pub(super) fn state(gateway: &Gateway, service: &str) -> Result<ClusterStatement
     }
     Err(Failure::new(Exit::Unauthorized, printable(&format!("this key cannot deploy {service}"), 200))
         .next("check the name, or ask the cluster's owner for that service's key"))
-}
-
-/// Replaces the service's versions `from` with `to`. Other changes of the settings may come in between.
-pub(super) fn submit(
-    gateway: &Gateway,
-    key: &Key,
-    service: &str,
-    [from, to]: [&[Version]; 2],
-) -> Result<Delivery, Failure> {
-    let mut failed: Option<(u64, Failure)> = None;
-    for _ in 0..TRIES {
-        let state = state(gateway, service)?;
-        let now =
-            config::signed(&state)?.deployments().unwrap_or_default().remove(service).unwrap_or_default();
-        let latest = state.latest(Document::KIND).filter(|_| now == from || now == to).ok_or_else(|| {
-            Failure::new(
-                Exit::Failed,
-                format!("cannot deploy {service}: another command has deployed it meanwhile"),
-            )
-            .next(format!("see `{}`", suggest::command(&["service", "history", service])))
-        })?;
-        if failed.as_ref().is_some_and(|(sequence, _)| *sequence == latest.sequence) {
-            break;
-        }
-        match statement::send(gateway, &extension::extend(latest, service, to, key)) {
-            Ok(delivery) => return Ok(delivery),
-            Err(failure) => failed = Some((latest.sequence, failure)),
-        }
-    }
-    Err(failed.expect("every try has failed").1)
 }

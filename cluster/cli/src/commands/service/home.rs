@@ -126,6 +126,8 @@ pub fn move_to(args: &MoveArgs, gateway: &Gateway, output: &Output) -> Result<()
             change.copy_while_running(&request)?;
         }
         change.state = statement::state_with_secrets(gateway)?;
+        // A version may have been deployed during the copy.
+        change.check_version(&request.from)?;
         stop = Some(change.switch(&request)?);
     }
     let mut lines = vec![format!("{name} runs on {target}")];
@@ -250,8 +252,9 @@ impl<'a> Change<'a> {
     fn check_version(&self, source: &str) -> Result<(), Failure> {
         let (name, in_use) =
             (self.name, self.state.nodes.get(source).and_then(|it| it.profiles.get(self.name)));
-        let has_failed =
-            in_use.is_some_and(|it| matches!(it.change, ProfileChange::Reverted | ProfileChange::Trying));
+        let has_failed = in_use.is_some_and(|it| {
+            it.is_behind || matches!(it.change, ProfileChange::Reverted | ProfileChange::Trying)
+        });
         if !has_failed || versions::of(&config::signed(&self.state)?, name)?.is_empty() {
             return Ok(());
         }
@@ -269,6 +272,16 @@ impl<'a> Change<'a> {
         last.map_or(Ok(()), |it| {
             upload::fetch_on(self.gateway, &self.target, (self.name, it.image), self.output)
         })
+    }
+
+    /// A record has its own sequence, so a version can arrive while the move is signed. The gateway takes none after the stop.
+    fn check_same_versions(&self) -> Result<(), Failure> {
+        let [before, now] = [&self.state, &statement::state(self.gateway)?].map(config::document);
+        if versions::of(&before?, self.name)? == versions::of(&now?, self.name)? {
+            return Ok(());
+        }
+        Err(Failure::new(Exit::Failed, format!("cannot move {}: it has just been deployed", self.name))
+            .next("run the command again"))
     }
 
     fn next_sequence(&self) -> Result<u64, Failure> {
@@ -389,7 +402,8 @@ impl<'a> Change<'a> {
         self.output.progress(&format!("stopping {name} on {source}, and copying its last changes"));
         let began = Instant::now();
         let switched = statement::send(self.gateway, &freeze)
-            .and_then(|_| self.pass(&last))
+            .and_then(|_| self.check_same_versions())
+            .and_then(|()| self.pass(&last))
             .and_then(|_| self.await_image())
             .and_then(|()| statement::send(self.gateway, &commit));
         if let Err(failure) = switched {

@@ -25,7 +25,11 @@ pub fn status(cluster: &Cluster, only: Option<&str>, output: &Output) -> Result<
             unknown.insert(id.clone(), "it reports no profiles yet".into());
         }
         for (name, in_use) in node.profiles.iter().filter(|(name, _)| only.is_none_or(|only| only == *name)) {
-            let change = if in_use.sequence < sequence { ProfileChange::Waiting } else { in_use.change };
+            let change = if config::revision::is_current(state, name, in_use) {
+                in_use.change
+            } else {
+                ProfileChange::Waiting
+            };
             services.entry(name).or_default().insert(id, ProfileInUse { change, ..in_use.clone() });
         }
     }
@@ -38,7 +42,13 @@ pub fn status(cluster: &Cluster, only: Option<&str>, output: &Output) -> Result<
 }
 
 fn row(name: &str, id: &str, in_use: &ProfileInUse) -> Vec<String> {
-    let runs = if in_use.run { "yes" } else { "no" };
+    let runs = if in_use.run {
+        "yes"
+    } else if in_use.is_standby {
+        "standby"
+    } else {
+        "no"
+    };
     let revision = in_use.revision.as_deref().unwrap_or("release");
     let detail = in_use.detail.as_deref().unwrap_or_default();
     let cells = [name, id, runs, in_use.mode.as_str(), revision, in_use.change.as_str(), detail];

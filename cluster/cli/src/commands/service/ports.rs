@@ -36,7 +36,8 @@ pub fn check(
     }
     let settings = config::signed(state)?.lenient().0;
     let services = state.nodes.get(node).into_iter().flat_map(|node| &node.profiles);
-    for (name, _) in services.filter(|(name, in_use)| (in_use.run || is_everywhere) && **name != revised.name)
+    for (name, _) in services
+        .filter(|(name, in_use)| (in_use.run || in_use.is_standby || is_everywhere) && **name != revised.name)
     {
         let other =
             settings.service_on(node, name).resolve(&release_profile(gateway, node, name)?, &state.cluster);

@@ -20,7 +20,11 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(210);
 const INSTALL_LIMIT: Duration = Duration::from_secs(30 * 60);
 /// How long the command waits while no file reaches a node that wants one, or while a node reports a problem.
 const STALL_LIMIT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(200);
+/// The pause before the nodes are asked again is this share of the time so far, within these bounds. A node that is
+/// installing an image answers as soon as it has finished.
+const POLL_ONE_IN: u32 = 10;
+const POLL_MIN: Duration = Duration::from_millis(10);
+const POLL_MAX: Duration = Duration::from_millis(200);
 
 const VERIFYING: &str = "waiting for the nodes to verify the image";
 
@@ -62,7 +66,7 @@ pub fn spread(
     let needed = (peers.len() + silent.count()) / 2 + 1;
     let targets = peers.into_iter().chain(workers.into_iter().filter(|id| runs(id)));
     let mut targets = Vec::from_iter(targets.map(|id| Target::new(id)));
-    let (mut wait, mut failures, mut sent_bytes) = (Wait::up_to(INSTALL_LIMIT).every(POLL), Vec::new(), 0);
+    let (mut wait, mut failures, mut sent_bytes) = (Wait::up_to(INSTALL_LIMIT), Vec::new(), 0);
     loop {
         let (mut files, mut working) = (files, Vec::new());
         for mut target in targets {
@@ -70,7 +74,8 @@ pub fn spread(
             sent_bytes += std::mem::take(&mut target.sent_bytes);
             match advanced {
                 Ok(()) => working.push(target),
-                Err(failure) if runs(target.node_id) => return Err(failure),
+                // `Exit::Usage` means that this machine cannot read the image, so another node would not help.
+                Err(failure) if runs(target.node_id) || failure.exit == Exit::Usage => return Err(failure),
                 Err(failure) => failures.push(failure),
             }
             // The first node that works gets the files.
@@ -83,7 +88,7 @@ pub fn spread(
             failures.iter().for_each(|failure| output.warning(failure.what()));
             return Ok(sent_bytes);
         }
-        if peers().count() < needed || !wait.again(VERIFYING) {
+        if peers().count() < needed || !again(&mut wait) {
             return Err(failures.pop().unwrap_or_else(|| unfinished(name)));
         }
     }
@@ -97,16 +102,22 @@ pub fn fetch_on(
     output: &Output,
 ) -> Result<(), Failure> {
     let (upload, mut target) = (Upload { gateway, name, id, output }, Target::new(node_id));
-    let mut wait = Wait::up_to(INSTALL_LIMIT).every(POLL);
+    let mut wait = Wait::up_to(INSTALL_LIMIT);
     loop {
         upload.advance(&mut target, None)?;
         if target.progress.installed {
             return Ok(());
         }
-        if !wait.again(VERIFYING) {
+        if !again(&mut wait) {
             return Err(unfinished(name));
         }
     }
+}
+
+/// Pauses, and returns false if the time is up.
+fn again(wait: &mut Wait) -> bool {
+    wait.set_pause((wait.elapsed() / POLL_ONE_IN).clamp(POLL_MIN, POLL_MAX));
+    wait.again(VERIFYING)
 }
 
 fn unfinished(name: &str) -> Failure {
@@ -151,7 +162,7 @@ impl Upload<'_> {
             self.put(
                 target,
                 &pack.map_err(|error| {
-                    Failure::new(Exit::Failed, printable(&format!("cannot send the image: {error}"), 300))
+                    Failure::new(Exit::Usage, printable(&format!("cannot send the image: {error}"), 300))
                 })?,
             )?;
             if let Some(total) = total.filter(|total| *total > 1) {

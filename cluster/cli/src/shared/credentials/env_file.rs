@@ -103,8 +103,8 @@ fn name<'a>(rest: &mut &'a str) -> Result<&'a str, &'static str> {
     let (name, after) = line.split_at(line.find(['=', ':', '\n']).unwrap_or(line.len()));
     *rest = after;
     let name = name.trim_matches(SPACES);
-    if !orama_policy::is_credential_name(name) {
-        return Err("a name has 1 to 64 letters, digits, - and _");
+    if !orama_policy::is_credential_name(&super::credential_name(name)) {
+        return Err("a name has 1 to 64 letters, digits and _.-, where a dot counts twice");
     }
     Ok(name)
 }

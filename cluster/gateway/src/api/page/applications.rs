@@ -5,12 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use maud::{Html, html};
-use orama_config::settings::Document;
 use orama_config::settings::deployments::Version;
 use orama_protocol::alarms::AlarmPrefix;
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::services::{Directory, Listing};
-use orama_protocol::statement::Body as _;
 
 use super::view::{ago, with_code};
 use crate::clients::sql::SqlError;
@@ -29,8 +27,7 @@ pub struct Applications {
 
 impl Applications {
     pub fn read(registry: &Registry) -> Result<Self, SqlError> {
-        let document = registry.statement(Document::KIND)?.as_ref().map(Document::of).transpose();
-        let document = document.map_err(|error| SqlError::Failed(error.to_string()))?.unwrap_or_default();
+        let document = registry.merged_settings()?.document;
         let mut deployed = document.deployments().map_err(SqlError::Failed)?;
         let versions = document.declarations().map_err(SqlError::Failed)?.into_keys().map(|name| {
             let last = deployed.remove(&name).and_then(|mut history| history.pop());

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use orama_protocol::agent::Status;
 use orama_protocol::logs::{AGENT_SEARCH_PATH, LogExcerpt, LogPage, LogQuery};
+use orama_protocol::metrics::ServiceMetrics;
 
 use crate::clients::agents::{Agents, Ask};
 use crate::clients::status;
@@ -14,27 +15,15 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 
 pub struct Details {
     pub status: Result<Status, String>,
-    pub metrics: Metrics,
+    pub metrics: ServiceMetrics,
     pub log: Result<LogExcerpt, String>,
-}
-
-/// The agent's Prometheus text.
-#[derive(Default)]
-pub struct Metrics(String);
-
-impl Metrics {
-    pub fn of_service(&self, metric: &str, service: &str) -> Option<u64> {
-        let series = format!("orama_service_{metric}{{service=\"{service}\"}} ");
-        let value = self.0.lines().find_map(|line| line.strip_prefix(&series))?;
-        value.split('.').next()?.parse().ok()
-    }
 }
 
 impl Details {
     pub fn unreachable(why: &str) -> Self {
         Self {
             status: Err(why.into()),
-            metrics: Metrics::default(),
+            metrics: ServiceMetrics::default(),
             log: Err("the node is unreachable".into()),
         }
     }
@@ -44,7 +33,7 @@ impl Details {
         let metrics = agents.ask(node, Ask::Get("/v1/agent/metrics"), Some(TIMEOUT));
         let (status, metrics, log) =
             tokio::join!(status::agent(agents, node, TIMEOUT), metrics, log(agents, node, query));
-        let metrics = metrics.map(|reply| Metrics(String::from_utf8_lossy(&reply.body).into_owned()));
+        let metrics = metrics.map(|reply| ServiceMetrics::parse(&reply.body));
         Self { status, metrics: metrics.unwrap_or_default(), log }
     }
 }

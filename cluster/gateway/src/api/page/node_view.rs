@@ -7,9 +7,10 @@ use orama_protocol::alarms::runbook_hint;
 use orama_protocol::fleet::{is_well, key, profile, row, span};
 use orama_protocol::gateway::{FleetReport, NodeReport};
 use orama_protocol::logs::{GREP_LIMIT_BYTES, LogExcerpt, LogQuery};
+use orama_protocol::metrics::ServiceMetrics;
 use orama_protocol::peers::CustodyHolder;
 
-use super::node::{Details, Metrics};
+use super::node::Details;
 use super::view;
 use crate::registry::Operator;
 
@@ -64,7 +65,7 @@ pub fn show(
     }
 }
 
-fn services(status: &Status, metrics: &Metrics) -> Html {
+fn services(status: &Status, metrics: &ServiceMetrics) -> Html {
     let cells = |name: &str, service: &ServiceStatus| {
         let metric = |metric| metrics.of_service(metric, name);
         let limit =

@@ -7,10 +7,9 @@ use std::net::Ipv4Addr;
 
 use orama_backup::pins::Pin;
 use orama_backup::{Content, PutError, Writer};
-use orama_config::settings::Document;
-use orama_protocol::backup::{Cell, Dump, REGISTRY_PART, Summary, node_part};
+use orama_config::settings::merged::Merged;
+use orama_protocol::backup::{Dump, REGISTRY_PART, Summary, node_part};
 use orama_protocol::images::{AGENT_IMAGE_PATH, IMAGE_FORMAT, image_part};
-use orama_protocol::statement::OwnerStatement;
 use zeroize::Zeroizing;
 
 use super::job::{Job, Spool};
@@ -21,8 +20,9 @@ use crate::clients::backup::{LONG_PATIENCE, first_of};
 
 /// A node whose connections fail this often in a row is skipped, as each may take a minute.
 const FAILURES_MAX: usize = 20;
-/// Parts of a backup, so that its manifest and the statement of its restore stay within their limits.
-const PARTS_MAX: usize = 500;
+/// Parts of a backup, so that its manifest and the statement of its restore stay within their limits. That is the data and
+/// the image of 250 applications, and the release's services.
+const PARTS_MAX: usize = 520;
 
 type Put = std::result::Result<(), PutError>;
 
@@ -36,14 +36,8 @@ pub struct Export<'a> {
 
 /// Returns the image of each deployed service, as the dump has it. A deployment may have come since the nodes were asked.
 fn current_images(dump: &Dump) -> Option<BTreeMap<String, String>> {
-    let stored = dump.tables.get("settings")?.iter().find_map(|row| match &row[..] {
-        [Some(Cell::Text(name)), Some(Cell::Text(value))] if name.expose() == "statement:settings" => {
-            Some(value.expose())
-        }
-        _ => None,
-    });
-    let statement = OwnerStatement { secret: None, ..serde_json::from_str(stored?).ok()? };
-    let deployed = Document::of(&statement).ok()?.deployments().ok()?.into_iter();
+    let deployed =
+        Merged::of(&orama_config::statement::in_dump(dump)).ok()?.document.deployments().ok()?.into_iter();
     Some(deployed.filter_map(|(name, all)| Some((name, all.last()?.image.to_string()))).collect())
 }
 

@@ -29,7 +29,7 @@ use crate::registry::{Blocking as _, Registry, is_placed, may_run};
 
 const STATUS_LIMIT: Duration = Duration::from_secs(10);
 /// A node may be compromised, and each name it reports becomes an object.
-const SERVICES_MAX: usize = 64;
+const SERVICES_MAX: usize = orama_protocol::statement::NODE_SERVICES_MAX;
 
 pub enum Driver {
     Rqlite(Database),

@@ -102,10 +102,10 @@ impl Membership {
     async fn arriving_at(self: &Arc<Self>, node: &Node, survey: &Survey) -> Result<Option<Loss>, SqlError> {
         let stored = self.store(|this| {
             let _alone = this.registry.deciding();
-            Ok((default_if_damaged(this.registry.statement(Document::KIND))?, this.registry.workers()?))
+            Ok((default_if_damaged(this.registry.merged_settings())?, this.registry.workers()?))
         });
-        let (statement, workers) = stored.await?;
-        let settings = statement.and_then(|it| Document::of(&it).ok()).unwrap_or_default();
+        let (merged, workers) = stored.await?;
+        let settings = merged.document;
         let own = survey.status_of(node).filter(|own| own.own_data.is_some());
         let statuses = own.map_or_else(|| survey.statuses.iter().flatten().collect(), |own| vec![own]);
         let placed = settings.lenient().0;

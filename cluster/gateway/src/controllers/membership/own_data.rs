@@ -129,11 +129,14 @@ pub(super) fn new_home(
     may_run: impl Fn(&str) -> bool,
 ) -> Option<Loss> {
     let declared = settings.declarations().unwrap_or_default();
-    // A record outlasts the data of a service whose profile has changed, so a service of which no data is reported
+    let recorded = settings.recorded();
+    // A home outlasts the data of a service whose profile has changed, so a service of which no data is reported
     // counts only if it has just been added.
     let is_new = |service: &str| {
         let is_unknown = statuses.iter().all(|it| !it.services.contains_key(service));
-        declared.contains_key(service) && may_run(service) && is_unknown
+        // A node lists a deployed service only once it has the service's record too.
+        let is_expected = declared.contains_key(service) || recorded.contains(service);
+        is_expected && may_run(service) && is_unknown
     };
     let is_behind = |service: &str, home: &Home| {
         let reported = statuses.iter().filter_map(|it| Some(it.own_data.as_ref()?.get(service)?.generation));

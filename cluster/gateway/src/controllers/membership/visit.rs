@@ -95,6 +95,7 @@ async fn send_statements(
         for kind in [orama_wallet::owner::KIND, Roles::KIND, Document::KIND] {
             statements.extend(default_if_damaged(registry.statement(kind))?);
         }
+        statements.extend(default_if_damaged(registry.application_records())?.into_values());
         let is_worker = !statements.is_empty() && default_if_damaged(registry.workers())?.contains(&node_id);
         Ok(if is_worker { Vec::new() } else { statements })
     };

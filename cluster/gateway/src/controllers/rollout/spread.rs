@@ -29,7 +29,7 @@ const AT_ONCE: usize = 16;
 /// Of all listings together. Each takes up to 40 bytes of memory.
 const COPIES_MAX: usize = 1_000_000;
 /// Of one node's services; a node chooses their names.
-const SERVICES_MAX: usize = 64;
+const SERVICES_MAX: usize = orama_protocol::statement::NODE_SERVICES_MAX;
 
 /// What a node last reported to run.
 #[derive(Clone, Debug, Default)]

@@ -11,6 +11,7 @@ use orama_runtime::lock;
 use tokio::time::{sleep, timeout};
 
 use super::capacity::{Capacity, HTTP_BYTES, Usage};
+use super::failures::Failures;
 use super::link::{Link, all_held_bytes, all_own_bytes};
 
 /// The gateway's profile sets this to its memory limit on the node.
@@ -46,6 +47,7 @@ struct Table {
     grace: Duration,
     is_closing: bool,
     traffic: BTreeMap<String, SiteTraffic>,
+    failures: Failures,
 }
 
 /// A connection's place in the table. Dropping it frees the place.
@@ -85,7 +87,9 @@ impl Visitors {
     }
 
     pub(crate) fn health_reply(&self) -> HealthReply {
-        HealthReply::new(lock(&self.table).recently_cut())
+        let table = lock(&self.table);
+        let failing = table.failures.failing(orama_runtime::now());
+        HealthReply { failing, ..HealthReply::new(table.recently_cut()) }
     }
 
     /// Returns the proxied requests so far, by service.
@@ -99,6 +103,11 @@ impl Visitors {
             is_failure,
             taken.as_secs_f64(),
         );
+    }
+
+    /// Counts a response towards the alarm about failing requests.
+    pub(super) fn count_for_alarm(&self, service: &str, status: u16) {
+        lock(&self.table).failures.count(service, status, orama_runtime::now());
     }
 
     pub(super) fn allow_grace(&self, grace: Duration) {

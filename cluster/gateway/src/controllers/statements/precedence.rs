@@ -1,14 +1,14 @@
-//! Gives the owner's revision of the settings precedence over deployers'. A key that deploys without pause would otherwise
+//! Gives the owner's revision of a statement precedence over deployers'. A key that deploys without pause would otherwise
 //! take the number of every revision while the owner signs it, and so prevent its own withdrawal.
 
 use orama_config::settings::extension::Parts;
 use orama_config::statement::{Refusal, Taken};
-use orama_protocol::statement::OwnerStatement;
+use orama_protocol::statement::{OwnerStatement, record_name};
 use serde::{Deserialize, Serialize};
 
 use super::SubmitError;
 use super::Tables;
-use crate::clients::sql::default_if_damaged;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::registry::Registry;
 
 const RECORD: &str = "deployers_wait";
@@ -30,23 +30,40 @@ pub(super) fn check(
     verdict: &Result<Taken, Refusal>,
     now: i64,
 ) -> Result<(), SubmitError> {
-    let base = Parts::of(held).base.sequence;
-    let pause =
-        || default_if_damaged(registry.record::<Pause>(RECORD)).map(|it| it.filter(|it| it.base == base));
     match (Parts::of(offered).is_extended(), verdict) {
-        (true, Ok(Taken::New)) if pause()?.is_some_and(|it| now < it.until) => {
-            Err(SubmitError::Settings("the owner is changing them; deploy again once that is done".into()))
+        (true, Ok(Taken::New)) if pause(registry, held)?.is_some_and(|it| now < it.until) => {
+            Err(SubmitError::OwnerFirst)
         }
-        (false, Err(Refusal::Fork(_) | Refusal::Replay { .. })) if offered.sequence > base => {
-            let until = match pause()? {
-                None => now + FIRST_SECONDS,
-                Some(pause) if now < pause.until => return Ok(()),
-                Some(_) => now + LATER_SECONDS,
-            };
-            Ok(registry.set_record(RECORD, &Pause { base, until })?)
+        (false, Err(Refusal::Fork(_) | Refusal::Replay { .. }))
+            if offered.sequence > Parts::of(held).base.sequence =>
+        {
+            Ok(hold_back(registry, held, now)?)
         }
         _ => Ok(()),
     }
+}
+
+/// Makes the deployers of the statement `held` wait. This call blocks.
+pub(super) fn hold_back(
+    registry: &Registry<Tables>,
+    held: &OwnerStatement,
+    now: i64,
+) -> Result<(), SqlError> {
+    let until = match pause(registry, held)? {
+        None => now + FIRST_SECONDS,
+        Some(pause) if now < pause.until => return Ok(()),
+        Some(_) => now + LATER_SECONDS,
+    };
+    registry.set_record(&row_name(held), &Pause { base: Parts::of(held).base.sequence, until })
+}
+
+fn pause(registry: &Registry<Tables>, held: &OwnerStatement) -> Result<Option<Pause>, SqlError> {
+    let stored = default_if_damaged(registry.record::<Pause>(&row_name(held)))?;
+    Ok(stored.filter(|pause| pause.base == Parts::of(held).base.sequence))
+}
+
+fn row_name(held: &OwnerStatement) -> String {
+    record_name(&held.kind).map_or_else(|| RECORD.into(), |service| format!("{RECORD}:{service}"))
 }
 
 #[cfg(test)]

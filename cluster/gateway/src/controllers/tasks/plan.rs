@@ -170,6 +170,8 @@ impl<'a> Plan<'a> {
     /// Runs the task for the version that nodes wait for, and tells them its result.
     fn follow_version(&mut self) {
         let (survey, service) = (self.survey, self.record.terms.service.clone());
+        // As the nodes count: a result holds for one revision of the settings and of the service's record.
+        let sequence = survey.sequence + survey.records.get(&service).unwrap_or(&0);
         let Some(last) = survey.versions.get(&service).and_then(|all| all.last()) else { return };
         let image = last.image.to_string();
         if self
@@ -180,7 +182,7 @@ impl<'a> Plan<'a> {
             self.record.in_use = Some((image.clone(), last.time));
         }
         let awaits = |task: &NodeTask| {
-            task.awaits.as_ref().is_some_and(|it| (&it.image, it.sequence) == (&image, survey.sequence))
+            task.awaits.as_ref().is_some_and(|it| (&it.image, it.sequence) == (&image, sequence))
         };
         let waiting = Vec::from_iter(self.holders.iter().copied().filter(|(_, task)| awaits(task)));
         let mut runs = self
@@ -214,7 +216,7 @@ impl<'a> Plan<'a> {
         };
         let mut verdict = Verdict::default();
         (verdict.service, verdict.image, verdict.sequence, verdict.failure) =
-            (service, image, survey.sequence, failure);
+            (service, image, sequence, failure);
         self.verdicts = waiting.into_iter().map(|(node_id, _)| (node_id, verdict.clone())).collect();
     }
 

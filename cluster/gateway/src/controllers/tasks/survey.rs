@@ -7,15 +7,14 @@ use std::time::Duration;
 
 use actix_web::http::StatusCode;
 use futures_util::future::join_all;
-use orama_config::settings::Document;
 use orama_config::settings::deployments::Version;
+use orama_config::settings::merged::Merged;
 use orama_policy::TASKS_MAX;
-use orama_protocol::statement::Body as _;
 use orama_protocol::tasks::{AGENT_TASKS_PATH, NodeTask, NodeTasks, Placement, is_name};
 
 use super::Tables;
 use crate::clients::agents::{Agents, Ask};
-use crate::clients::sql::SqlError;
+use crate::clients::sql::{SqlError, default_if_damaged};
 use crate::registry::tasks::Key;
 use crate::registry::{Blocking as _, Node, Registry, Role, may_run};
 
@@ -36,6 +35,8 @@ pub struct Survey {
     pub epoch: u64,
     /// The revision of the settings and their versions. They are read only if a task runs before a version.
     pub sequence: u64,
+    /// The revision of each application's record.
+    pub records: BTreeMap<String, u64>,
     pub versions: BTreeMap<String, Vec<Version>>,
 }
 
@@ -79,9 +80,12 @@ impl Survey {
         let needs_settings = answers.iter().any(|(id, answer)| {
             answer.tasks.iter().any(|task| task.terms.before_version || workers.contains(id))
         });
-        let statement =
-            if needs_settings { registry.store(|it| it.statement(Document::KIND)).await? } else { None };
-        let document = statement.as_ref().and_then(|it| Document::of(it).ok()).unwrap_or_default();
+        let merged = if needs_settings {
+            registry.store(|it| default_if_damaged(it.merged_settings())).await?
+        } else {
+            Merged::default()
+        };
+        let document = &merged.document;
         let settings = document.lenient().0;
         for (id, answer) in &mut answers {
             let mut counts = BTreeMap::<String, usize>::new();
@@ -102,7 +106,8 @@ impl Survey {
         Ok(Self {
             now: clocks.get(clocks.len().saturating_sub(1) / 2).copied().unwrap_or_else(crate::clock::now),
             epoch: trusted().map(|it| it.epoch).max().unwrap_or(0),
-            sequence: statement.map_or(0, |it| it.sequence),
+            sequence: merged.sequence,
+            records: merged.records.clone(),
             versions: document.deployments().unwrap_or_default(),
             members: nodes.keys().cloned().collect(),
             nodes,

@@ -249,6 +249,31 @@ async fn a_request_waits_for_an_instance_and_is_never_sent_twice() {
 }
 
 #[actix_web::test]
+async fn the_agent_learns_of_failing_requests_unless_the_service_is_turned_off() {
+    let (site, _instances) = Site::start(&[2]).await;
+    let failing = async || {
+        let report = json!({ "node_id": "node-10.0.0.1", "version": "1", "uptime_seconds": 5, "healthy": true,
+            "services": {}, "timestamp": "2026-01-01T00:00:00Z" });
+        let request = site.gateway.client.post(site.gateway.local_url("/v1/node/health"));
+        read(request.send_json(&report).await.unwrap()).await.1["failing"].take()
+    };
+    let mut visitor = site.visit("h2").await;
+    assert_eq!(visitor.get("/").await.status(), 200);
+    for _ in 0..10 {
+        assert_eq!(failing().await, Value::Null);
+        assert_eq!(visitor.get("/drop").await.status(), 502);
+    }
+    let expected = json!({ "shop": { "total": 11, "failed": 10 } });
+    assert_eq!(failing().await, expected);
+
+    let mut off = site::listing(&site.gateway, &[]);
+    off["wait_seconds"] = json!(0);
+    site::list(&site.gateway, &json!({ "shop": off }));
+    assert_eq!(site.visit("h2").await.get("/").await.status(), 503);
+    assert_eq!(failing().await, expected);
+}
+
+#[actix_web::test]
 async fn a_stopping_gateway_finishes_its_requests_and_sends_its_visitors_elsewhere() {
     let (mut site, instances) = Site::start(&[2]).await;
     let (address, mut held) = (site.gateway.public.unwrap(), Vec::new());

@@ -85,6 +85,7 @@ fn a_key_changes_nothing_else() {
         extend(&base, "shop", &[], &rig.shop),
         extend(&base, "shop", &[long], &rig.shop),
         extend(&base, "shop", &[forged], &rig.shop),
+        extend(&base, "shop", &[Version { number: u32::MAX, ..new[1].clone() }], &rig.shop),
         extend(&base, "shop", &vec![new[0].clone(); 6], &rig.shop),
         signed(Parts::of(&base), 5 + REVISIONS_MAX + 1, ("shop", &new), &rig.shop),
         signed(Parts::of(&base), u64::MAX >> 1, ("shop", &new), &rig.shop),

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use orama_protocol::agent::{LOG_LINES_MAX, LogLines};
 use orama_protocol::logs::{LogExcerpt, LogPage, LogQuery, NODE_SEARCH_PATH};
 
-use super::{Logs, LogsArgs, Node, cannot_read};
+use super::{LogOptions, Logs, Node, cannot_read};
 use crate::clients::gateway::{self, CallError, Gateway};
 use crate::failure::Failure;
 
@@ -28,8 +28,10 @@ impl Batch {
 }
 
 pub struct Reader<'a> {
-    args: &'a LogsArgs,
-    node: &'a Node,
+    pub node: &'a Node,
+    /// `None` reads all logs.
+    service: Option<&'a str>,
+    options: &'a LogOptions,
     gateway: &'a Gateway,
     timestamps: bool,
     cursor: Option<String>,
@@ -38,14 +40,20 @@ pub struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub fn new(args: &'a LogsArgs, node: &'a Node, gateway: &'a Gateway, timestamps: bool) -> Self {
-        let timestamps = timestamps || args.since.is_some();
-        Self { args, node, gateway, timestamps, cursor: None, unreadable: BTreeSet::new() }
+    pub fn new(
+        node: &'a Node,
+        service: Option<&'a str>,
+        options: &'a LogOptions,
+        gateway: &'a Gateway,
+        timestamps: bool,
+    ) -> Self {
+        let timestamps = timestamps || options.since.is_some();
+        Self { node, service, options, gateway, timestamps, cursor: None, unreadable: BTreeSet::new() }
     }
 
     /// The requested lines the first time, and then whatever was written since the last call.
     pub fn read(&mut self) -> Result<Batch, Failure> {
-        let batch = if self.args.follow { self.page() } else { self.all_pages() };
+        let batch = if self.options.follow { self.page() } else { self.all_pages() };
         batch.map_err(|error| cannot_read(error, &format!("cannot get the logs of {}", self.node)))
     }
 
@@ -73,10 +81,10 @@ impl<'a> Reader<'a> {
 
     fn page(&mut self) -> Result<Batch, CallError> {
         let query = LogQuery {
-            service: self.args.service.clone(),
-            lines: self.args.lines().to_string().parse::<LogLines>().ok(),
-            grep: self.args.grep.clone(),
-            since: self.args.since.map(|since| since.to_string()),
+            service: self.service.map(String::from),
+            lines: self.options.lines().to_string().parse::<LogLines>().ok(),
+            grep: self.options.grep.clone(),
+            since: self.options.since.map(|since| since.to_string()),
             cursor: self.cursor.clone(),
             timestamps: self.timestamps,
         };
@@ -108,11 +116,11 @@ impl<'a> Reader<'a> {
     fn left_out(&self, excerpt: &LogExcerpt) -> Vec<String> {
         let found = excerpt.text.lines().count() as u64 + excerpt.remaining;
         let oldest = excerpt.oldest.as_ref().and_then(|oldest| oldest.parse::<Timestamp>().ok());
-        let reaches_back = self.args.since.zip(oldest).is_some_and(|(since, oldest)| oldest < since);
-        if excerpt.earlier > 0 && self.args.filters() {
-            let limit = format!("--lines is {}, and can be up to {LOG_LINES_MAX}", self.args.lines());
+        let reaches_back = self.options.since.zip(oldest).is_some_and(|(since, oldest)| oldest < since);
+        if excerpt.earlier > 0 && self.options.filters() {
+            let limit = format!("--lines is {}, and can be up to {LOG_LINES_MAX}", self.options.lines());
             vec![format!("{} earlier matching lines are not shown ({limit})", excerpt.earlier)]
-        } else if excerpt.rotated && found < self.args.lines() as u64 && !reaches_back {
+        } else if excerpt.rotated && found < self.options.lines() as u64 && !reaches_back {
             let start = oldest.map(|oldest| format!(" before {oldest}")).unwrap_or_default();
             vec![format!("the log has been rotated; the node keeps no older lines{start}")]
         } else {

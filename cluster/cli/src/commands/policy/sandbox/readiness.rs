@@ -26,7 +26,8 @@ pub enum State {
 
 enum Question {
     Tcp(String),
-    Http(String),
+    /// A URL, and the public name that it is first asked with.
+    Http(String, Option<String>),
     /// It says so itself.
     Notify,
 }
@@ -40,8 +41,9 @@ impl Ready {
             Readiness::Probe { probe: Probe::Tcp(address), timeout } => {
                 (Question::Tcp(policy.expand(address, variables)), *timeout)
             }
-            Readiness::Probe { probe: Probe::Http(url), timeout } => {
-                (Question::Http(policy.expand(url, variables)), *timeout)
+            Readiness::Probe { probe: probe @ Probe::Http(url), timeout } => {
+                let host = policy.host_of(probe).map(str::to_owned);
+                (Question::Http(policy.expand(url, variables), host), *timeout)
             }
         };
         Some(Ready { question, begun: Instant::now(), limit, state: State::Waiting })
@@ -54,7 +56,8 @@ impl Ready {
         }
         let ready = match &self.question {
             Question::Tcp(address) => connects(address),
-            Question::Http(url) => answers(url),
+            Question::Http(url, None) => answers(url, None),
+            Question::Http(url, Some(host)) => answers(url, Some(host)) || answers(url, None),
             Question::Notify => has_said_so,
         };
         let after = self.begun.elapsed();
@@ -78,7 +81,7 @@ fn connects(address: &str) -> bool {
     address.is_some_and(|address| TcpStream::connect_timeout(&address, PATIENCE).is_ok())
 }
 
-fn answers(url: &str) -> bool {
+fn answers(url: &str, host: Option<&str>) -> bool {
     let agent: ureq::Agent = ureq::Agent::config_builder()
         .timeout_global(Some(PATIENCE))
         .max_redirects(0)
@@ -86,5 +89,9 @@ fn answers(url: &str) -> bool {
         .proxy(None)
         .build()
         .into();
-    agent.get(url).call().is_ok_and(|answer| answer.status().is_success())
+    let mut request = agent.get(url);
+    if let Some(host) = host {
+        request = request.header("host", host).header("x-forwarded-proto", "https");
+    }
+    request.call().is_ok_and(|answer| answer.status().is_success())
 }

@@ -17,6 +17,7 @@ use super::headers::{self, Refusal};
 use super::pool::{Connection, Lease, Pool};
 use super::tunnel::Upgrade;
 use crate::controllers::services::link::{Claim, Link};
+use crate::controllers::services::regressions::{Regressions, Route};
 use crate::controllers::services::{Services, Visitors, listing_named};
 
 /// How much an HTTP/2 connection may send ahead of what the services have read.
@@ -67,11 +68,12 @@ pub struct Router {
     services: Arc<Services>,
     visitors: Arc<Visitors>,
     pool: Arc<Pool>,
+    regressions: Mutex<Regressions>,
 }
 
 impl Router {
     pub fn new(services: Arc<Services>, visitors: Arc<Visitors>) -> Self {
-        Self { services, visitors, pool: Arc::default() }
+        Self { services, visitors, pool: Arc::default(), regressions: Mutex::default() }
     }
 
     pub async fn answer(
@@ -90,6 +92,9 @@ impl Router {
         let status = response.status();
         if let Some(service) = service {
             self.visitors.count(&service, status.as_u16(), is_failure, orama_runtime::elapsed(began));
+            if !(is_failure && self.is_turned_off(&service)) {
+                self.visitors.count_for_alarm(&service, status.as_u16());
+            }
         }
         if version == Version::HTTP_11
             && status != StatusCode::SWITCHING_PROTOCOLS
@@ -101,6 +106,14 @@ impl Router {
         *response.version_mut() = version;
         let queued_for = (version == Version::HTTP_2).then(|| Arc::clone(&visit.link));
         response.map(|body| Download { body, queued_for, _kept: (in_flight, active) })
+    }
+
+    /// Returns whether the settings place the service on no node, so that its requests are meant to fail.
+    fn is_turned_off(&self, service: &str) -> bool {
+        self.services
+            .recent_directory()
+            .get(service)
+            .is_none_or(|it| it.nodes.is_empty() && it.others.is_empty())
     }
 
     /// Sets `named` once it knows the service.
@@ -150,6 +163,7 @@ impl Router {
         sends_ahead: bool,
     ) -> Result<(Response<Incoming>, Lease), Refusal> {
         let (began, mut pause) = (orama_runtime::now(), PAUSES[0]);
+        let route = Route(request.method().clone(), request.uri().clone());
         loop {
             for address in self.instances(service) {
                 let mut lease = self.pool.lease(address);
@@ -160,15 +174,18 @@ impl Router {
                 claim.resize(EXCHANGE_BYTES);
                 claim.attach(Some(Arc::clone(&connection.socket)));
                 let mut failed = match connection.sender.try_send_request(request).await {
-                    Ok(response) => return Ok((response, lease)),
+                    Ok(response) => {
+                        self.note(service, address, &route, response.status());
+                        return Ok((response, lease));
+                    }
                     Err(failed) => failed,
                 };
-                let unsent = failed.take_message();
-                request = unsent.ok_or(if is_the_visitors(&failed.into_error()) {
-                    BAD_BODY
-                } else {
-                    NO_RESPONSE
-                })?;
+                let Some(unsent) = failed.take_message() else {
+                    let refusal = if is_the_visitors(&failed.into_error()) { BAD_BODY } else { NO_RESPONSE };
+                    self.note(service, address, &route, refusal.0);
+                    return Err(refusal);
+                };
+                request = unsent;
                 claim.attach(None);
             }
             if orama_runtime::elapsed(began) >= wait {
@@ -177,6 +194,15 @@ impl Router {
             claim.resize(EXCHANGE_BYTES + if sends_ahead { WINDOW_BYTES / 2 } else { 0 });
             tokio::time::sleep(pause).await;
             pause = PAUSES[1].min(2 * pause);
+        }
+    }
+
+    /// Notes how the instance has answered, and tells its node of a regression.
+    fn note(&self, service: &str, address: SocketAddrV4, route: &Route, status: StatusCode) {
+        let instance = (service, *address.ip());
+        let found = lock(&self.regressions).note(instance, route, status.as_u16(), orama_runtime::now());
+        if let Some(regression) = found {
+            self.services.report(instance, regression);
         }
     }
 
