@@ -275,6 +275,7 @@ impl Checks {
         let has_changed = state.world.read_disk(machine);
         let nodes = state.world.nodes.iter().filter(|node| node.machine == machine.index());
         for node in nodes {
+            require!(!node.has_bad_version, "a failed version serves", [node], "{node} uses one");
             for event in state.history.check(&state.world, node)? {
                 self.note(node, event);
             }

@@ -2,6 +2,9 @@
 //! sends them forged and replayed requests. Left out is what SECURITY.md grants to a control-plane node: the use of the other
 //! agents' tokens and of the registry's password.
 
+#[cfg(test)]
+mod tests;
+
 use std::net::Ipv4Addr;
 use std::time::Duration;
 

@@ -29,7 +29,7 @@ use crate::schedule::Dice;
 use crate::world::World;
 
 pub use declared::EXTRA;
-pub use deployed::SHOP;
+pub use deployed::{BAD, BLOG, SHOP};
 pub use mishaps::FORK_PATHS;
 
 /// How long a command waits by itself; the operator then runs it again.
@@ -125,11 +125,13 @@ impl Operations {
         world.trace().coverage().declare(Kind::Operation, Operation::scheduled().map(Operation::name));
         world.trace().coverage().declare(
             Kind::Recovery,
-            members::PATHS.into_iter().chain(FORK_PATHS).chain(rollout::PATHS).chain(home::PATHS).chain([
-                WITHDRAWAL,
-                declared::REMOVAL,
-                deployed::BY_KEY,
-            ]),
+            members::PATHS
+                .into_iter()
+                .chain(FORK_PATHS)
+                .chain(rollout::PATHS)
+                .chain(home::PATHS)
+                .chain([WITHDRAWAL, declared::REMOVAL])
+                .chain(deployed::PATHS),
         );
         world.trace().coverage().declare(Kind::Fault, [crate::liar::LYING]);
         let (active, claimed, workers, counter) = Default::default();
@@ -246,15 +248,17 @@ impl Operations {
         self.operator.request(request, &Command::new(words), dice).await
     }
 
-    /// The file replaces all settings, so it also ends a service's audit mode.
+    /// Every other file replaces all settings, so it also ends a service's audit mode.
     async fn settings(&self, dice: &mut Dice) -> Option<()> {
         let _claim = self.claim(Subject::Settings).await?;
-        let marker = format!("soak_hours = {}", 1000 + self.next_number());
+        let number = self.next_number();
+        let marker = format!("soak_hours = {}", 1000 + number);
         let (hold_down, committee) = (dice.pick(&["0s", "1m", "10m"])?, dice.pick(&[5, 6, 15])?);
         let input = format!(
             "[finalize]\n{marker}\n[guardian]\nhold_down = \"{hold_down}\"\ncommittee = {committee}\n"
         );
-        let command = Command { input, ..Command::new("config apply - --yes") };
+        let replace = if number.is_multiple_of(2) { " --replace" } else { "" };
+        let command = Command { input, ..Command::new(format!("config apply - --yes{replace}")) };
         let ended = self.apply_beside_store(Request::Settings { marker }, command, dice).await;
         self.count(Operation::Settings, &ended)
     }

@@ -182,6 +182,13 @@ fn a_deployers_version_outlasts_a_power_cut_a_succession_a_rotation_and_a_join()
 }
 
 #[test]
+fn two_applications_deploy_at_once_and_a_bad_version_never_serves() {
+    let paths =
+        ["a bad version is withdrawn beside another deployment", "a repeated deployment changes nothing"];
+    assert_reached(&play_on(3, &["10:deploy:1,700:deploy:2,1400:deploy:3"]), &paths);
+}
+
+#[test]
 fn a_restored_home_stays_closed_until_the_owner_accepts_the_loss() {
     let summary = play_on(3, &["10:recent-snapshot:3"]);
     assert_reached(&summary, &["operator accepts a restored home"]);

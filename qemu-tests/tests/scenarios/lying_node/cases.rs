@@ -70,6 +70,14 @@ impl Forgeries {
             ("GET", "/settings") => reply(json!({ "sequence": MAX, "network": "reverted" })),
             ("GET", "/profiles/{service}") => reply(json!({ "sequence": MAX, "state": "reverted" })),
             ("GET", "/readiness") => reply(json!({ "registry": "ready", "rqlite": "ready" })),
+            ("GET", "/instances") => {
+                reply(json!({ "registry": { "state": "ready", "image": "00".repeat(32) } }))
+            }
+            ("POST", "/regression/{service}") => {
+                let began_ago = |secs| json!({ "secs": secs, "nanos": 0 });
+                let forged = |secs| json!({ "route": "GET /\n", "status": 0, "began_ago": began_ago(secs), "is_lasting": true });
+                (vec![forged(0), forged(MAX)], vec![json!({})])
+            }
             ("GET", "/serving") => {
                 let own = json!({ "node_id": node_id(self.own), "public_key": STRANGER_KEY });
                 reply(json!({ "revision": MAX, "services": { "registry": own, "rqlite": own } }))

@@ -8,11 +8,12 @@ use orama_keyshare::lifecycle::GENESIS_GUARDIANS;
 use orama_protocol::gateway::FleetReport;
 use orama_protocol::peers::VOTERS;
 use orama_protocol::sites::COMMITTEE_SIZE;
+use orama_protocol::statement::record_kind;
 
 use super::world::{Disk, GATEWAY, GUARDIAN, Node, REGISTRY, World};
 use super::{Verdict, Violation, keys, list, require};
 use crate::ledger::{Entry, Harm, Outcome, Request};
-use crate::operations::EXTRA;
+use crate::operations::{BLOG, EXTRA, SHOP};
 
 pub fn members(world: &World) -> Vec<&Node> {
     world.enrolled().filter(|node| !world.is_removed(node) && !world.suffers(node, Harm::Loss)).collect()
@@ -54,7 +55,7 @@ pub fn check(world: &World, report: Option<&FleetReport>) -> Verdict {
     }
     agree(&members, "owner", |node| &node.successions)?;
     // The other kinds name their targets, and need not reach a later node.
-    for kind in ["settings", "roles", "rotation", "checkpoint"] {
+    for kind in ["settings", "roles", "rotation", "checkpoint", &record_kind(SHOP), &record_kind(BLOG)] {
         agree(&members, &format!("{kind} statement"), |node| node.statements.get(kind))?;
     }
     for &node in &members {

@@ -6,11 +6,11 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;
 
 use orama_config::grant::Keyring;
-use orama_config::settings::Document;
+use orama_config::settings::merged::Merged;
 use orama_keyshare::{Envelope, Holder, ShareSeal, ShareSet};
 use orama_mesh::{PrivateKey, PublicKey};
 use orama_protocol::AGENT_PORT;
-use orama_protocol::statement::OwnerStatement;
+use orama_protocol::statement::{OwnerStatement, record_kind};
 use orama_sim_kernel::Pid;
 use orama_volume::{EarlyState, Held, PeerState};
 use serde_json::Value;
@@ -20,7 +20,7 @@ use crate::cluster::Cluster;
 use crate::image::DATA;
 use crate::ledger::{Entry, Harm, Injected, Ledger, Outcome, Request};
 use crate::machine::{Header, Machine};
-use crate::operations::{EXTRA, SHOP};
+use crate::operations::{BAD, BLOG, EXTRA, SHOP};
 use crate::store::STORE;
 
 pub const GUARDIAN: &str = "vault-guardian";
@@ -95,6 +95,8 @@ pub struct Node {
     pub finalized: Option<String>,
     /// The image of `shop` that its settings name last, and the one that it has stored as in use.
     pub images: [Option<String>; 2],
+    /// Whether it has stored a bad version of `blog` as in use.
+    pub has_bad_version: bool,
     pub live: Live,
 }
 
@@ -203,13 +205,19 @@ impl Node {
             let it: OwnerStatement = serde_json::from_value(stored["statement"].take()).ok()?;
             Some((it.kind, (it.sequence, it.body)))
         };
-        let named = json("statements/settings.json").and_then(|mut stored| {
-            let settings = Document::of(&serde_json::from_value(stored["statement"].take()).ok()?).ok()?;
-            Some(settings.deployments().ok()?.get(SHOP)?.last()?.image.to_string())
+        let held = ["settings".into(), record_kind(SHOP)].map(|kind| {
+            serde_json::from_value(json(&format!("statements/{kind}.json"))?["statement"].take()).ok()
         });
+        let deployed = Merged::of(held.iter().flatten()).ok().and_then(|it| it.document.deployments().ok());
+        let named = deployed.and_then(|all| Some(all.get(SHOP)?.last()?.image.to_string()));
         let in_use =
             json(&format!("profile-{SHOP}.json")).and_then(|it| Some(it["image"].as_str()?.to_owned()));
         self.images = [named, in_use];
+        let page = json(&format!("profile-{BLOG}.json")).and_then(|stored| {
+            let image = stored["image"].as_str()?;
+            machine.host().read_synced(&format!("{}/images/{BLOG}/roots/{image}/page", machine.volume_root()))
+        });
+        self.has_bad_version = page.is_some_and(|page| page.starts_with(BAD.as_bytes()));
         self.statements = machine.volume_list("agent/statements").into_iter().filter_map(statement).collect();
         self.finalized = json("finalize.json").and_then(|json| Some(json["finalized"].as_str()?.to_owned()));
     }

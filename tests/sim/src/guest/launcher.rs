@@ -16,6 +16,7 @@ use orama_actors::shared::ports::{Child, Exit, LaunchFailure, Launcher, TaskLaun
 use orama_policy::{OtherNode, Policy, Variables};
 use orama_sim::calls::{Ended, Request, Spawn, call};
 use orama_sim::machine::VOLUME;
+use orama_sim::operations::BAD;
 
 use crate::Failure;
 
@@ -138,7 +139,11 @@ impl Launcher for Processes {
             .map(|it| it.as_second().to_string())
             .or(image.map(|it| it.to_string()))
             .unwrap_or_default();
-        let args = task.command.args.iter().map(|it| policy.expand(it, &variables)).collect();
+        let page = image.map(|image| format!("{VOLUME}/images/{}/roots/{image}/page", policy.name));
+        let is_bad =
+            page.is_some_and(|page| std::fs::read_to_string(page).is_ok_and(|text| text.starts_with(BAD)));
+        let own = task.command.args.iter().map(|it| policy.expand(it, &variables));
+        let args = own.chain(is_bad.then(|| "--fail".into())).collect();
         let output = (stdout.as_raw_fd(), stderr.as_raw_fd());
         let started = start(
             (format!("{}.{}@{cause}", policy.name, task.name), args),

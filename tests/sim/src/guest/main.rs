@@ -31,9 +31,9 @@ fn main() -> ExitCode {
         ["agent"] => return agent::boot(),
         ["rqlited", ..] => return rqlited::run(&arguments[1..]),
         ["liar"] => return liar::run(),
-        ["echo", "--task"] => {
+        ["echo", "--task", ref rest @ ..] => {
             std::thread::sleep(std::time::Duration::from_secs(3));
-            Ok(())
+            if rest.contains(&"--fail") { Err("this version is broken".into()) } else { Ok(()) }
         }
         ["echo", address, ref rest @ ..] => {
             let is_ready = !rest.contains(&"--fail");

@@ -19,11 +19,12 @@ const READS: [&str; 11] = [
 /// The operator gives up a node or overrides a check only where a runbook says so.
 const DRASTIC: [&str; 3] = ["--force", "revoke", "leave"];
 /// Without a terminal these need `--yes`, as docs/operate/scripts.md says.
-const CONFIRMED: [&str; 9] = [
+const CONFIRMED: [&str; 10] = [
     "release finalize",
     "cluster rotate",
     "cluster checkpoint",
     "config revert",
+    "config unset",
     "node unlock --all",
     "service move",
     "service accept",
