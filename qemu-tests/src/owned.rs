@@ -78,6 +78,9 @@ impl OwnedCluster {
         reads::check_command(arguments);
         let mut orama = self.fleet.network().command(&self.program);
         orama.args(arguments).env_clear().env("XDG_CONFIG_HOME", self.fleet.folder());
+        if arguments.contains(&"deploy") {
+            orama.env("XDG_CACHE_HOME", self.fleet.folder().join("cache"));
+        }
         // Building an image or a release takes tools.
         orama.env("PATH", "/usr/bin:/usr/sbin");
         orama.envs(self.access.iter().map(|(name, value)| (*name, value))).stdin(Stdio::null());

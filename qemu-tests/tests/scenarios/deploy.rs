@@ -44,7 +44,7 @@ const NGINX_CONF: &str = "pid /run/nginx.pid; error_log /dev/stderr; events {} h
 fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     let artifacts = Artifacts::from_environment().or_fail();
     if let Ok(megabytes) = std::env::var("ORAMA_MEGABYTES") {
-        return measures::run(&artifacts, megabytes.parse().or_fail());
+        return measures::run(&artifacts, &measures::Case::from_environment(&megabytes));
     }
     let (published, mut owned) = (artifacts.image(Image::Published).or_fail(), boot(&artifacts, "deploy", 4));
     let _server = Publisher::start(owned.fleet.network(), &artifacts, owned.fleet.folder()).or_fail();
@@ -57,6 +57,8 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     let sent = [&first, &second].map(|answer| answer["sent_bytes"].as_u64().expect("a size"));
     assert!(sent[0] > 4 << 20 && sent[1] < 100 << 10, "{sent:?}");
     writer.continues_after(&owned, "a new version");
+    a_volume_is_added_but_never_hidden(&owned);
+    writer.continues_after(&owned, "a second volume");
 
     owned.joins(2).or_fail();
     owned.lead_through(0..3);
@@ -72,8 +74,10 @@ fn deployed_images_keep_their_versions_and_data_through_every_operation() {
     assert_eq!(version_of(&owned, SHOP), "two");
     // From here on, nodes that reboot, update or join get settings that a deployer has extended.
     let key = add_deployer(&owned, SHOP);
-    owned.orama::<Value>(&["service", "rollback", SHOP, "--yes", "--api-key-file", &key]).or_fail();
-    assert_eq!(version_of(&owned, SHOP), "one");
+    for _ in ["the rollback", "its repetition"] {
+        owned.orama::<Value>(&["service", "rollback", SHOP, "--yes", "--api-key-file", &key]).or_fail();
+        assert_eq!(version_of(&owned, SHOP), "one");
+    }
     assert_page_reaches_only_shop(&mut owned, &[0, 1, 2], "one");
     writer.continues_after(&owned, "a move and a rollback");
     kit::update(&owned, &published, &SHIPPED);
@@ -129,7 +133,7 @@ pub fn connect(owned: &OwnedCluster, name: &str) -> (Process, Documents) {
 }
 
 /// Saves the image, and returns the command that deploys it.
-fn save(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> [String; 7] {
+pub fn save(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> [String; 7] {
     let folder = owned.fleet.folder();
     let top = Layer::at(1_700_000_000)
         .program("usr/local/bin/entry.sh", ENTRY_SCRIPT)
@@ -141,6 +145,11 @@ fn save(owned: &OwnedCluster, name: &str, config: &Value, version: &str) -> [Str
         [format!("{name}-{version}.tar"), format!("{name}.toml")].map(|it| kit::path(folder, &it));
     fs::write(&image, archive(config, &layers)).or_fail();
     ["deploy", &image, "--name", name, "--profile", &profile, "--yes"].map(str::to_owned)
+}
+
+/// Returns the command with the flag that runs a new service on every node.
+pub fn on_all_nodes(command: [String; 7]) -> Vec<String> {
+    command.into_iter().chain(["--instances", "all"].map(str::to_owned)).collect()
 }
 
 pub fn words(command: &[String]) -> Vec<&str> {
@@ -163,16 +172,46 @@ pub fn add_deployer(owned: &OwnedCluster, name: &str) -> String {
     key
 }
 
+/// From here on, the profile has only `volumes` to say that shop has data.
+fn a_volume_is_added_but_never_hidden(owned: &OwnedCluster) {
+    let profile = kit::path(owned.fleet.folder(), "shop.toml");
+    let drafted = fs::read_to_string(&profile).or_fail();
+    let is_implied = |line: &str| ["state =", "backup =", "writable ="].iter().any(|it| line.starts_with(it));
+    let text = String::from_iter(drafted.split_inclusive('\n').filter(|line| !is_implied(line)));
+    let command = save_shop(owned, "two");
+    let assert_refused = |command: &[&str], volume: &str| {
+        let refused = owned.with_wallet(command).unwrap_err();
+        assert!(refused.message().contains(&format!("no longer see its data in {volume}")), "{refused}");
+    };
+    fs::write(&profile, text.replace("\"/data\"", "\"/data/files\"")).or_fail();
+    assert_refused(&words(&command), "/data");
+    assert_refused(&["service", "apply", &profile, "--approve", "--yes"], "/data");
+    // This revision fails, and can be withdrawn although it has one more volume.
+    let failing = text.replace("\"/data\"", "\"/data\", \"/etc/nginx\"");
+    fs::write(&profile, failing).or_fail();
+    let failed = owned.with_wallet(&["service", "apply", &profile, "--approve", "--yes"]).unwrap_err();
+    assert!(failed.message().contains("reverted"), "{failed}");
+    fs::write(&profile, text.replace("\"/data\"", "\"/other\"")).or_fail();
+    assert_refused(&["service", "apply", &profile, "--approve", "--yes"], "/data");
+    fs::write(&profile, text).or_fail();
+    owned.with_wallet(&[&words(&command)[..], &["--volume", "/uploads"]].concat()).or_fail();
+    assert_refused(&["service", "reset", SHOP, "--yes"], "/uploads");
+}
+
 fn deploy_shop(owned: &OwnedCluster, version: &str) -> Value {
+    deploy(owned, &save_shop(owned, version), None).unwrap()
+}
+
+fn save_shop(owned: &OwnedCluster, version: &str) -> [String; 7] {
     let config = json!({
         "Entrypoint": ["entry.sh"], "Cmd": ["nginx", "-e", "/dev/stderr", "-g", "daemon off;"], "StopSignal": "SIGQUIT",
         "ExposedPorts": { "80/tcp": {} }, "Volumes": { "/data": {} },
     });
-    deploy(owned, &save(owned, SHOP, &config, version), None).unwrap()
+    save(owned, SHOP, &config, version)
 }
 
 fn deploy_page(owned: &OwnedCluster, folder: &str, version: &str) -> Result<Value, String> {
-    deploy(owned, &save_page(owned, folder, version), None)
+    deploy(owned, &on_all_nodes(save_page(owned, folder, version)), None)
 }
 
 pub fn save_page(owned: &OwnedCluster, folder: &str, version: &str) -> [String; 7] {
@@ -217,6 +256,7 @@ fn a_bad_version_stops_at_one_node(owned: &mut OwnedCluster) {
         );
     };
     assert_fails(owned);
+    owned.wait_healthy(3);
     let profile = owned.fleet.folder().join("page.toml");
     let text = fs::read_to_string(&profile).or_fail().replace("reach = []", "reach = ['shop']");
     fs::write(&profile, text + "\n[environment]\nNODE = '${node_id}'\n").or_fail();

@@ -28,26 +28,26 @@ fn uid(name: &str) -> u32 {
 
 #[test]
 fn nginx_postgresql_and_python_live_in_a_cluster() {
-    live_in_a_cluster("examples", &EXAMPLES[..3]);
+    live_in_a_cluster("examples", Image::Published, &EXAMPLES[..3]);
 }
 
 /// Beside debug programs, its root does not fit into one slot with the others.
 #[test]
 fn node_lives_in_a_cluster() {
-    live_in_a_cluster("examples-node", &["nginx", "node"]);
+    live_in_a_cluster("examples-node", Image::Published, &["nginx", "node"]);
 }
 
-/// Its root does not fit into one slot with the others.
+/// Beside debug programs, its root does not even fit into one slot with the published services.
 #[test]
 fn java_lives_in_a_cluster() {
-    live_in_a_cluster("examples-java", &EXAMPLES[4..]);
+    live_in_a_cluster("examples-java", Image::Generic, &EXAMPLES[4..]);
 }
 
-fn live_in_a_cluster(run: &str, names: &[&str]) {
+fn live_in_a_cluster(run: &str, image: Image, names: &[&str]) {
     let artifacts = Artifacts::from_environment().or_fail();
-    let owned = &mut OwnedCluster::prepare(&artifacts, run, Image::Published, NODES as u8).or_fail();
+    let owned = &mut OwnedCluster::prepare(&artifacts, run, image, NODES as u8).or_fail();
     kit::unpack(owned.fleet.folder(), names);
-    kit::boot(owned, &artifacts.image(Image::Published).or_fail(), names, NODES);
+    kit::boot(owned, &artifacts.image(image).or_fail(), names, NODES);
     kit::grow(owned, NODES, names);
     let write = |owned: &OwnedCluster, value| {
         each(owned, names, |client, name| drop(client.write(name, value).unwrap()))

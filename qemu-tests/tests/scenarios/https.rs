@@ -1,8 +1,9 @@
 //! docs/operate/https.md: nginx is deployed with a name and a `.env` file. Under load it gets new versions on one node and on
-//! three, a bad one, new credentials, reboots and an OS update, and no request is lost. Its SIGTERM cuts all connections.
+//! three, one that cannot start, one that answers only 500, new credentials, reboots and an OS update, and no request is lost.
+//! One that fails only some visitors is reverted. Its SIGTERM cuts all connections.
 //! `ORAMA_DEPLOYS` sets the number of versions for each size of the cluster.
 
-mod load;
+pub mod load;
 
 use std::fs;
 
@@ -16,7 +17,11 @@ use self::load::{Load, Visitor};
 use crate::added_service::{self, SHIPPED, change};
 use crate::examples::kit;
 
-const NAME: &str = "shop.example.com";
+pub const NAME: &str = "shop.example.com";
+/// This version answers every request with 500, although its port is open and its health check passes.
+const BROKEN: &str = "broken";
+/// This one fails only a page that no probe asks for.
+const PARTLY_BROKEN: &str = "partly-broken";
 /// It listens on the address of its host name, as Next.js does.
 const ENTRY_SCRIPT: &str = r#"#!/bin/busybox sh
 /bin/busybox sed "s/HOST/$HOSTNAME/; s/SECRETS/$TOKEN $V299 ${#LARGE}/" /etc/nginx/nginx.conf >/run/nginx.conf
@@ -25,6 +30,7 @@ exec nginx -e /dev/stderr -c /run/nginx.conf -g 'daemon off;'
 const NGINX_CONF: &str = "pid /run/nginx.pid; error_log /dev/stderr; events {} http { access_log off;
     client_body_temp_path /tmp/b; proxy_temp_path /tmp/p; fastcgi_temp_path /tmp/f; uwsgi_temp_path /tmp/u; scgi_temp_path /tmp/s;
     server { listen HOST:80; root /srv; limit_rate 1000;
+        location = /cart { limit_rate 0; return 200 'empty'; }
         location = / { limit_rate 0; return 200 'VERSION SECRETS $http_x_forwarded_proto $http_x_forwarded_for'; } } }";
 
 #[test]
@@ -43,11 +49,26 @@ fn a_site_loses_no_request_through_any_planned_change() {
     load.lost_nothing(&owned, "new versions on one node");
     assert!(deploy(&owned, "shop", "' bad", &[]).unwrap_err().contains("it is withdrawn"));
     load.lost_nothing(&owned, "a bad version");
+    let refusal = deploy(&owned, "shop", BROKEN, &[]).unwrap_err();
+    let answer = format!("(Host: {NAME}) answered 500: 500 Internal Server Error");
+    assert!(refusal.contains(&answer) && refusal.contains("it is withdrawn"), "{refusal}");
+    load.lost_nothing(&owned, "a version that answers only 500");
     kit::grow(&mut owned, 3, &["shop"]);
     load.lost_nothing(&owned, "two joins");
     load.stop();
 
     visitor.addresses = Vec::from_iter((0..3).map(|machine| owned.fleet.public_address(machine)));
+    let load = Load::of_paths(&owned, &visitor, ["/", "/cart"]);
+    load.lost_nothing(&owned, "three nodes");
+    let refusal = deploy(&owned, "shop", PARTLY_BROKEN, &[]).unwrap_err();
+    assert!(
+        refusal.contains("visitors get 500 for GET /cart") && refusal.contains("it is withdrawn"),
+        "{refusal}"
+    );
+    load.stop();
+    owned.wait("the previous version", || {
+        page(&owned, &visitor, 0).and_then(|it| if it.starts_with(PARTLY_BROKEN) { Err(it) } else { Ok(()) })
+    });
     let load = Load::start(&owned, &visitor);
     (0..deploys).for_each(|number| deploy(&owned, "shop", &format!("b{number}"), &[]).unwrap());
     load.lost_nothing(&owned, "new versions on three nodes");
@@ -69,8 +90,12 @@ fn a_site_loses_no_request_through_any_planned_change() {
     kit::update(&owned, &published, &SHIPPED);
     load.lost_nothing(&owned, "an update");
     load.stop();
-    let metrics = owned.get(0, "/v1/node/metrics?node_id=node-10.0.0.1").unwrap();
-    assert!(metrics.contains("orama_http_failures_total{service=\"shop\"} 0\n"), "{metrics}");
+    // The node that rebooted last has had no visitor since, as they all keep their connections.
+    for node in 1..=3 {
+        let metrics = owned.get(0, &format!("/v1/node/metrics?node_id=node-10.0.0.{node}")).unwrap();
+        let failures = Vec::from_iter(metrics.lines().filter(|it| it.starts_with("orama_http_failures")));
+        assert_eq!(failures, ["orama_http_failures_total{service=\"shop\"} 0"], "node {node}");
+    }
 
     let (invite, address) =
         (owned.with_wallet(&["node", "invite", "--signed"]).or_fail(), owned.fleet.public_address(3));
@@ -102,24 +127,33 @@ fn write(owned: &OwnedCluster, name: &str, content: impl AsRef<[u8]>) -> String 
     path
 }
 
-fn deploy(owned: &OwnedCluster, name: &str, version: &str, flags: &[&str]) -> Result<(), String> {
+pub fn deploy(owned: &OwnedCluster, name: &str, version: &str, flags: &[&str]) -> Result<(), String> {
+    let mut nginx_conf = NGINX_CONF.replace("VERSION", version);
+    if version == BROKEN {
+        nginx_conf = nginx_conf.replace("root /srv;", "return 500;");
+    }
+    if version == PARTLY_BROKEN {
+        nginx_conf = nginx_conf.replace("return 200 'empty'", "return 500");
+    }
     let top = Layer::at(1_700_000_000)
         .program("entry.sh", ENTRY_SCRIPT)
-        .file("etc/nginx/nginx.conf", NGINX_CONF.replace("VERSION", version))
+        .file("etc/nginx/nginx.conf", nginx_conf)
         .file("srv/slow", "x".repeat(3000))
         .file("srv/long", "x".repeat(20_000));
     let layers = [Layer::at(0).tree(&owned.fleet.folder().join("base")).finish(), top.finish()];
-    let image = write(
-        owned,
-        "image.tar",
-        archive(&json!({ "Cmd": ["/entry.sh"], "ExposedPorts": { "80/tcp": {} } }), &layers),
-    );
+    // The health check passes only if it sees the service's own /run and network.
+    let check = "test -s /run/nginx.pid && /bin/busybox nc ${HOSTNAME} 80 </dev/null";
+    let config = json!({
+        "Cmd": ["/entry.sh"], "ExposedPorts": { "22/tcp": {}, "80/tcp": {} },
+        "Shell": ["/bin/busybox", "sh", "-c"], "Healthcheck": { "Test": ["CMD-SHELL", check] },
+    });
+    let image = write(owned, "image.tar", archive(&config, &layers));
     let profile = kit::path(owned.fleet.folder(), &format!("{name}.toml"));
     let command = [&["deploy", &image, "--name", name, "--profile", &profile, "--yes"], flags].concat();
     owned.with_wallet(&command).map(drop).map_err(|error| error.to_string())
 }
 
-fn page(owned: &OwnedCluster, visitor: &Visitor, machine: usize) -> Result<String, String> {
+pub fn page(owned: &OwnedCluster, visitor: &Visitor, machine: usize) -> Result<String, String> {
     let mut visitor = visitor.clone();
     visitor.addresses = vec![owned.fleet.public_address(machine)];
     owned.fleet.network().run(|| visitor.get(&mut None, "/", || ())).map_err(|error| error.to_string())
@@ -129,7 +163,8 @@ fn page(owned: &OwnedCluster, visitor: &Visitor, machine: usize) -> Result<Strin
 fn first_version(owned: &OwnedCluster) -> Visitor {
     let many = String::from_iter((0..300).map(|number| format!("V{number}=value-{number:0100}\n")));
     let variables = write(owned, ".env", format!("TOKEN=first\n{many}LARGE={}\n", "x".repeat(65_536)));
-    deploy(owned, "shop", "one", &["--domain", NAME, "--env-file", &variables]).unwrap();
+    deploy(owned, "shop", "one", &["--domain", NAME, "--env-file", &variables, "--instances", "all"])
+        .unwrap();
     let address = owned.fleet.public_address(0);
     let curl = |url: &str| {
         let mut curl = owned.fleet.network().command("/usr/bin/curl");
@@ -149,19 +184,25 @@ fn first_version(owned: &OwnedCluster) -> Visitor {
     });
     assert!(deploy(owned, "other", "one", &["--domain", NAME]).unwrap_err().contains("shop has the name"));
 
-    let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).or_fail();
-    let (chain, key) = (
-        write(owned, "chain.pem", made.cert.pem()),
-        write(owned, "key.pem", made.signing_key.serialize_pem()),
-    );
-    owned.orama::<Value>(&["certificate", "--name", NAME, "--chain", &chain, "--key", &key]).or_fail();
+    let visitor = install_certificate(owned);
     owned.wait_report("the end of the alarm", |report| {
         report.cluster_alarms.iter().all(|it| !it.text.contains(NAME))
     });
     let profile = owned.fleet.folder().join("shop.toml");
     fs::write(&profile, format!("stop.grace_seconds = 30\n{}", fs::read_to_string(&profile).or_fail()))
         .or_fail();
-    Visitor::new(made.cert.der().clone(), vec![address])
+    visitor
+}
+
+/// Returns a visitor of the first machine who trusts that certificate.
+pub fn install_certificate(owned: &OwnedCluster) -> Visitor {
+    let made = rcgen::generate_simple_self_signed([NAME.to_owned()]).or_fail();
+    let (chain, key) = (
+        write(owned, "chain.pem", made.cert.pem()),
+        write(owned, "key.pem", made.signing_key.serialize_pem()),
+    );
+    owned.orama::<Value>(&["certificate", "--name", NAME, "--chain", &chain, "--key", &key]).or_fail();
+    Visitor::new(made.cert.der().clone(), vec![owned.fleet.public_address(0)])
 }
 
 /// The request takes 20 s, and the profile's grace is 30 s.

@@ -42,7 +42,7 @@ fn settings_survive_power_cuts_and_an_update_which_the_owner_then_finalizes() {
     let reverted = |alarms: &[String]| alarms.iter().any(|alarm| alarm.contains("went back to dhcp"));
     scenario.wait_status(&id, "alarmed", PROVISION_LIMIT, |status| reverted(&status.alarms)).or_fail();
     assert_eq!(report(&scenario, &id).settings.update_window.as_deref(), Some(WINDOW));
-    apply(&scenario, &updates);
+    as_owner(&scenario, &["config", "unset", "network", "--node", &id]);
 
     publisher.publish(Image::Next).or_fail();
     scenario.operator.look_for_releases(&id).or_fail();

@@ -173,7 +173,7 @@ fn deploy(owned: &OwnedCluster, name: &str, version: &str) -> Result<String, Str
     if fs::exists(&profile).or_fail() {
         return owned.with_wallet(&command).map(|it| it.to_string()).map_err(|error| error.to_string());
     }
-    owned.with_wallet(&[&command[..], &["--dry-run"]].concat()).or_fail();
+    owned.with_wallet(&[&command[..], &["--dry-run", "--instances", "all"]].concat()).or_fail();
     let tasks = if name == "book" { TASKS } else { "" };
     fs::write(&profile, format!("{MIGRATION}{tasks}{}", fs::read_to_string(&profile).or_fail())).or_fail();
     fs::write(&variables, format!("TOKEN={TOKEN}\n")).or_fail();

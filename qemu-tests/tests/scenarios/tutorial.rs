@@ -3,6 +3,9 @@
 
 use std::time::Instant;
 
+use qemu_tests::outcome::OrFail;
+use serde_json::{Value, json};
+
 use crate::laptop::{Laptop, PREFIX, commands, console_code};
 
 const PAGE: &str = include_str!("../../../docs/tutorial.md");
@@ -32,11 +35,27 @@ pub fn follow(name: &str, page: &str, ci_page: &str) {
         println!("{:4} s  {step}", began.elapsed().as_secs());
     }
     laptop.run("orama backup verify --file backup.tar");
+    shows_what_runs(&laptop);
     deploy_from_ci(&laptop, ci_page);
     // The tutorial has rolled this version back, and has left its image.
     laptop.visit(steps.iter().find(|step| step.contains("# Welcome")).expect("the changed greeting"));
     laptop.run(down);
     assert_eq!(laptop.run("sudo ip link show type veth"), "");
+}
+
+/// The guestbook's third version is the rollback. The database may still be starting after its restore.
+fn shows_what_runs(laptop: &Laptop) {
+    let listed: Value = serde_json::from_str(&laptop.run("orama ps --json")).or_fail();
+    let [db, guestbook] = &listed["applications"].as_array().expect("a list")[..] else { panic!("{listed}") };
+    assert_eq!(db["addresses"], json!(["db.orama.internal:5432"]), "{listed}");
+    assert_eq!(guestbook["addresses"], json!(["https://guestbook.test"]), "{listed}");
+    let [instance] = &guestbook["instances"].as_array().expect("a list")[..] else { panic!("{listed}") };
+    assert!(instance["health"] == "healthy" && instance["version"] == 3, "{listed}");
+    // Memory is that of a cgroup, which a node that runs as processes does not have.
+    assert!(db["instances"][0]["usage"]["disk_bytes"].as_u64() > Some(1 << 20), "{listed}");
+    assert!(instance["usage"]["cpu_percent"].is_u64(), "{listed}");
+    let logged = laptop.run("orama logs db --grep 'ready to accept connections'");
+    assert!(logged.contains("database system is ready"), "{logged}");
 }
 
 /// The job has neither the wallet nor the environment. The tutorial's last image stands in for Docker's.

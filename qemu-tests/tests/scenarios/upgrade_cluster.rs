@@ -139,7 +139,7 @@ fn fetch(owned: &mut OwnedCluster, release: &Release) {
     owned.told("every node has today's release ready");
 }
 
-fn update(owned: &OwnedCluster, node: &str) {
+pub fn update(owned: &OwnedCluster, node: &str) {
     let wait = format!("{}s", update_limit(owned).as_secs());
     owned.with_wallet(&["node", "update", node, "--now", "--unlock", "--wait", &wait]).or_fail();
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use qemu_tests::outcome::OrFail;
 
 use super::cluster::Cluster;
-use crate::deploy::{PAGE, add_deployer, deploy, save_page, version_on, words};
+use crate::deploy::{PAGE, add_deployer, deploy, on_all_nodes, save_page, version_on, words};
 use crate::examples::kit;
 
 /// For a deployment whose node has lost power.
@@ -20,7 +20,7 @@ pub struct Page {
 impl Cluster {
     pub fn deploy_first_page(&mut self) {
         kit::link_packages("bookworm", "busybox", &self.owned.fleet.folder().join("base"));
-        deploy(&self.owned, &save_page(&self.owned, "/srv", "1"), None).unwrap();
+        deploy(&self.owned, &on_all_nodes(save_page(&self.owned, "/srv", "1")), None).unwrap();
         self.page = Some(Page { key: add_deployer(&self.owned, PAGE), version: 1 });
     }
 

@@ -74,9 +74,13 @@ pub struct Load {
 impl Load {
     /// Each address is the first choice of one visitor with quick requests, and of one with slow ones.
     pub fn start(owned: &OwnedCluster, visitor: &Visitor) -> Arc<Self> {
+        Self::of_paths(owned, visitor, ["/", "/slow"])
+    }
+
+    pub fn of_paths(owned: &OwnedCluster, visitor: &Visitor, [one, other]: [&'static str; 2]) -> Arc<Self> {
         let load = Arc::new(Self::default());
         for (first, (kind, path)) in
-            (0..visitor.addresses.len()).flat_map(|it| [(it, (0, "/")), (it, (1, "/slow"))])
+            (0..visitor.addresses.len()).flat_map(|it| [(it, (0, one)), (it, (1, other))])
         {
             let (mut visitor, load, mut kept) = (visitor.clone(), Arc::clone(&load), None);
             visitor.addresses.rotate_left(first);

@@ -207,7 +207,10 @@ fn a_row_is_chosen_only_if_its_builds_fit_too() {
 #[test]
 fn a_shallow_clone_leaves_out_only_the_rotating_rows_that_need_history() {
     let shallow = Context { has_history: false, ..fresh(0) };
-    assert_eq!(names(&shallow.select("--ci").without_history), ["upgrade", "upgrade_cluster"]);
+    assert_eq!(
+        names(&shallow.select("--ci").without_history),
+        ["upgrade", "upgrade_cluster", "upgrade_records"]
+    );
     assert_eq!(shallow.select("--full").rows.len(), ALL.len());
 }
 
