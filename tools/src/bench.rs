@@ -3,6 +3,7 @@
 //! ratios of numbers from one run mean anything. Prints the aims beside what was measured.
 
 mod actors;
+mod applications;
 mod backup;
 mod cluster;
 mod customize;
@@ -91,6 +92,8 @@ enum What {
     Postgres(postgres::Arguments),
     /// A container image and a change of it, against `podman load` and a restart. Needs root.
     Deploy(deploy::Arguments),
+    /// A deployment and `orama ps` beside 250 applications, against the same beside none. Needs root.
+    Applications(applications::Arguments),
     /// Connections for a service's public name, against HAProxy. Needs root, and fails when an aim is missed.
     Names,
     /// Requests for a service with `[https]`, against Caddy and HAProxy. Needs root, and fails when an aim is missed.
@@ -201,6 +204,10 @@ pub fn run(arguments: &Arguments) -> Result<(), BenchError> {
             backup::run(&Workspace::find()?, arguments)?.then_some(()).ok_or(BenchError::Missed)
         }
         What::Postgres(arguments) => postgres::run(&Workspace::find()?, arguments)
+            .map_err(BenchError::Examples)?
+            .then_some(())
+            .ok_or(BenchError::Missed),
+        What::Applications(arguments) => applications::run(&Workspace::find()?, arguments)
             .map_err(BenchError::Examples)?
             .then_some(())
             .ok_or(BenchError::Missed),

@@ -148,7 +148,12 @@ pub fn services(
 
 /// Builds these images in the folder that `ORAMA_TEST_IMAGES` names. With `optimised` they have the programs and the kernel of a
 /// release. The first image of `secure_boot` keeps Debian's, as a server would, and updates to ours; so does the oldest release.
-pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Result<(), ImagesError> {
+pub fn for_tests(
+    workspace: &Workspace,
+    wanted: &[Kind],
+    optimised: bool,
+    keeps_kernel: bool,
+) -> Result<(), ImagesError> {
     if wanted.is_empty() {
         return Ok(());
     }
@@ -167,7 +172,7 @@ pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Res
     let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
     for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind)) {
         let mut options = options(workspace, &artifacts, kind)?;
-        if optimised && !matches!(kind, Kind::Metal | Kind::Oldest) {
+        if optimised && !keeps_kernel && !matches!(kind, Kind::Metal | Kind::Oldest) {
             use_own_kernel(workspace, &mut options)?;
         }
         let image = if let Some(previous) = Previous::export(workspace, kind)? {

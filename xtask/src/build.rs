@@ -35,8 +35,22 @@ pub struct Executable {
 
 /// `cargo SUBCOMMAND` in that configuration. The caller selects at least one test or example, as [`programs`] does.
 pub fn cargo(workspace: &Workspace, subcommand: &str) -> Command {
+    cargo_for(workspace, subcommand, &["--workspace"])
+}
+
+/// Like [`cargo`], for the programs of a release and with their features, as in `crates/image/src/programs.rs`. The whole
+/// workspace has more features, and so compiles other code.
+pub fn cargo_for_release(workspace: &Workspace, subcommand: &str) -> Command {
+    let packages = ["orama-agent", "orama-gateway", "vault-guardian", "orama-init", "orama"];
+    let mut command =
+        cargo_for(workspace, subcommand, &["--no-default-features", "--features=orama/sandbox"]);
+    command.args(packages.map(|name| format!("--package={name}")));
+    command
+}
+
+fn cargo_for(workspace: &Workspace, subcommand: &str, selection: &[&str]) -> Command {
     let mut command = workspace::cargo();
-    command.current_dir(&workspace.root).args([subcommand, "--workspace", "--target", TARGET]);
+    command.current_dir(&workspace.root).arg(subcommand).args(selection).args(["--target", TARGET]);
     command.env("CARGO_ENCODED_RUSTFLAGS", STATIC).env("CARGO_ENCODED_RUSTDOCFLAGS", STATIC);
     command
 }

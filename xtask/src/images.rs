@@ -42,6 +42,8 @@ pub struct Wanted {
     pub processes: bool,
     /// Whether the images have the programs of a release, which take longer to compile and less to emulate.
     pub optimised: bool,
+    /// Whether optimised images keep Debian's kernel. Ours takes long to compile, and process nodes run none.
+    pub keeps_kernel: bool,
 }
 
 /// What was built.
@@ -93,7 +95,8 @@ pub fn build_beside<T>(
         let built = scope.spawn(|| {
             let services = joined(services)?.lines().map(PathBuf::from).collect();
             let optimised = wanted.optimised.then_some("--optimised");
-            run("images", &[&images, optimised.as_slice()].concat(), Stdio::inherit())?;
+            let kernel = wanted.keeps_kernel.then_some("--keep-kernel");
+            run("images", &[&images, optimised.as_slice(), kernel.as_slice()].concat(), Stdio::inherit())?;
             Ok(Built { tools: tools.clone(), services })
         });
         let done = meanwhile();

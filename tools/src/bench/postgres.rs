@@ -31,8 +31,13 @@ pub struct Arguments {
 /// Builds the published image with optimised programs, and returns the variables with which a scenario boots it.
 pub(super) fn process_nodes(workspace: &Workspace) -> Result<Vec<(&'static str, String)>, Error> {
     setup::ensure(For::Test)?;
-    let wanted =
-        Wanted { images: ["Published".into()].into(), processes: true, optimised: true, ..Wanted::default() };
+    let wanted = Wanted {
+        images: ["Published".into()].into(),
+        processes: true,
+        optimised: true,
+        keeps_kernel: true,
+        ..Wanted::default()
+    };
     images::build(workspace, &wanted)?;
     let folders = [
         (images::VARIABLE, images::folder(workspace)),

@@ -224,14 +224,11 @@ fn rustfmt(workspace: &Workspace) -> Row {
 fn clippy(workspace: &Workspace) -> Row {
     // `--all-targets` leaves out tests with `test = false`, even when they are named beside it.
     let separate = workspace.separate_tests().into_iter().map(|target| format!("--test={}", target.name));
-    let commands = [vec!["--all-targets".to_owned()], separate.collect()].map(|targets| {
-        patient(build::cargo(workspace, "clippy").args(targets).args([
-            "--keep-going",
-            "--",
-            "--deny",
-            "warnings",
-        ]))
-    });
+    let [mut all, mut others] = [(); 2].map(|()| build::cargo(workspace, "clippy"));
+    all.arg("--all-targets");
+    others.args(separate);
+    let commands = [all, others, build::cargo_for_release(workspace, "clippy")]
+        .map(|mut command| patient(command.args(["--keep-going", "--", "--deny", "warnings"])));
     step("style", "clippy", commands, CLIPPY_LIMIT)
 }
 
