@@ -1,7 +1,8 @@
-//! Notices that this node's disk was restored from a snapshot. While a service with unshared data runs, the node raises
-//! a counter on its volume, and then gives it to other nodes. After a boot, a higher value from one of them proves
-//! that the disk went back. The node authenticates each value, so no peer can stop a service by inventing one.
+//! Notices that this node's disk was restored from a snapshot. Before a boot starts a service with unshared data, and while
+//! one runs, the node raises a counter on its volume, and then gives it to other nodes. After a boot, a higher value from one
+//! of them proves that the disk went back. The node authenticates each value, so no peer can stop a service by inventing one.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
@@ -14,7 +15,7 @@ use subtle::ConstantTimeEq as _;
 use super::witness::{Reply, Request};
 use super::{Inputs, PUBLISHER, edit, edit_in_any_case, unshared};
 use crate::shared::facts::copies::{Copies, DiskCheck, Stamp};
-use crate::shared::facts::{LocalNode, ServicePlacement};
+use crate::shared::facts::{LocalCopies, LocalNode, ServicePlacement};
 use crate::shared::peers;
 
 /// A snapshot that is younger than this when its node stops is not noticed.
@@ -31,7 +32,9 @@ const SKIP: u64 = 1 << 20;
 pub(super) async fn run(inputs: &Inputs) {
     let _or_shutdown = inputs.node.watch().wait_for(|node| node.volume_ready).await.map(drop);
     let (began, boot, mut behind_since) = (orama_runtime::now(), boot_name(), None);
+    let mut profiles = inputs.profiles.watch();
     loop {
+        let in_use = services_where(inputs, LocalCopies::may_run);
         let is_known =
             inputs.node.get().listed || inputs.keys.custody().is_some() || inputs.node.enrolled_now();
         if is_known
@@ -42,8 +45,17 @@ pub(super) async fn run(inputs: &Inputs) {
             tracing::debug!("cannot store the disk's counter: {why}");
         }
         let is_pending = inputs.copies.get().check == DiskCheck::Pending;
-        tokio::time::sleep(if is_pending { ASK_AGAIN } else { RAISE_EVERY }).await;
+        // A service that comes to this node gets its first stamp while it starts.
+        let has_arrived = || !services_where(inputs, LocalCopies::may_run).is_subset(&in_use);
+        let arrival = async { while !has_arrived() && profiles.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(if is_pending { ASK_AGAIN } else { RAISE_EVERY }, arrival).await;
     }
+}
+
+/// Returns the services with unshared data that pass the test.
+fn services_where(inputs: &Inputs, test: fn(&LocalCopies, &str) -> bool) -> BTreeSet<String> {
+    let names = unshared(&inputs.profiles).into_iter().map(|policy| policy.name.clone());
+    names.filter(|name| test(&inputs.copies, name)).collect()
 }
 
 /// Tells this run of the agent from all others.
@@ -58,32 +70,20 @@ async fn round(
     since_boot: Duration,
     behind_since: &mut Option<Instant>,
 ) -> Result<(), String> {
-    let (key, check) = (inputs.membership.stamp_key(PUBLISHER), inputs.copies.get().check);
-    let is_in_use = unshared(&inputs.profiles).iter().any(|policy| inputs.copies.may_run(&policy.name));
+    let check = inputs.copies.get().check;
+    let is_in_use = !services_where(inputs, LocalCopies::may_run).is_empty();
     if !is_in_use && check == DiskCheck::Answered {
         return Ok(());
     }
-    let mut stamp = None;
-    if is_in_use
-        && edit(&inputs.statements, &inputs.copies, |copies| copies.stored.counter += 1).await.is_ok()
-    {
-        stamp = Some(stamp_of(&inputs.copies.get(), boot, inputs.placement.revision(), &key));
-    }
-    let request = Request { key: inputs.membership.machines().own_key.clone().unwrap_or_default(), stamp };
     // A disk that was formatted in this boot cannot have gone back.
     let witnesses = if inputs.node.enrolled_now() && !is_in_use {
         Vec::new()
     } else {
         witnesses(&inputs.node, &inputs.placement)
     };
-    let asked = witnesses.iter().map(|node| peers::request(*node, STAMP).send_json::<Reply>(&request));
-    let replies = Vec::from_iter(join_all(asked).await.into_iter().flatten().flatten());
-
-    let stamps = Vec::from_iter(replies.iter().filter_map(|reply| reply.stamp.as_ref()));
-    // The services must stay down even if the finding cannot be stored. The witnesses then repeat it at the next boot.
-    let noticed =
-        edit_in_any_case(&inputs.statements, &inputs.copies, |copies| notice(copies, &stamps, boot, &key))
-            .await;
+    let stamp = if is_in_use { raise(inputs, boot).await } else { None };
+    let (answered, replies): (Vec<_>, Vec<_>) = ask(inputs, &witnesses, stamp).await.into_iter().unzip();
+    let mut noticed = note(inputs, &replies, boot).await;
     if check != DiskCheck::Answered {
         let is_behind = replies.iter().any(|reply| reply.revision > inputs.placement.revision());
         let is_behind = is_behind
@@ -95,9 +95,44 @@ async fn round(
             _ if lacks_home && since_boot < MAJORITY_LIMIT => check,
             next => next,
         };
+        // Not sooner: a new stamp could replace the one that shows a restore. Silent nodes would only delay the start.
+        if next == DiskCheck::Answered && !services_where(inputs, LocalCopies::may_run_after_check).is_empty()
+        {
+            let replies = ask(inputs, &answered, raise(inputs, boot).await).await;
+            let replies = Vec::from_iter(replies.into_iter().map(|(_, reply)| reply));
+            noticed = noticed.and(note(inputs, &replies, boot).await);
+        }
         edit(&inputs.statements, &inputs.copies, |copies| copies.check = next).await?;
     }
     noticed
+}
+
+/// Returns no stamp if the higher counter cannot be stored.
+async fn raise(inputs: &Inputs, boot: &str) -> Option<Stamp> {
+    edit(&inputs.statements, &inputs.copies, |copies| copies.stored.counter += 1).await.ok()?;
+    let mut copies = inputs.copies.get();
+    // A service is stored only once it has run here.
+    for service in services_where(inputs, LocalCopies::may_run_after_check) {
+        copies.stored.services.entry(service).or_default();
+    }
+    Some(stamp_of(&copies, boot, inputs.placement.revision(), &inputs.membership.stamp_key(PUBLISHER)))
+}
+
+/// Returns the witnesses that answer, each with its reply.
+async fn ask(inputs: &Inputs, witnesses: &[Ipv4Addr], stamp: Option<Stamp>) -> Vec<(Ipv4Addr, Reply)> {
+    let request = Request { key: inputs.membership.machines().own_key.clone().unwrap_or_default(), stamp };
+    let asked = witnesses.iter().map(async |node| {
+        let reply = peers::request(*node, STAMP).send_json::<Reply>(&request).await;
+        Some((*node, reply.ok()??))
+    });
+    join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// The services must stay down even if the finding cannot be stored. The witnesses then repeat it at the next boot.
+async fn note(inputs: &Inputs, replies: &[Reply], boot: &str) -> Result<(), String> {
+    let key = inputs.membership.stamp_key(PUBLISHER);
+    let stamps = Vec::from_iter(replies.iter().filter_map(|reply| reply.stamp.as_ref()));
+    edit_in_any_case(&inputs.statements, &inputs.copies, |copies| notice(copies, &stamps, boot, &key)).await
 }
 
 fn witnesses(node: &LocalNode, placement: &ServicePlacement) -> Vec<Ipv4Addr> {

@@ -69,6 +69,7 @@ actions! {
     ForgottenPause = "forgotten pause", 1;
     ExpiredRelease = "expired release", 1;
     MoveIntoUpdate = "move into an update", 0;
+    SnapshotBeforeBoot = "snapshot before a boot", 0;
 }
 
 impl Operation {
@@ -172,9 +173,10 @@ impl Operations {
             Operation::Restore => self.restore(dice).await,
             Operation::Recover => self.lose_quorum(dice).await,
             Operation::Resize => self.resize(dice).await,
-            Operation::RecentSnapshot | Operation::OldSnapshot | Operation::SnapshotInOutage => {
-                self.restore_snapshot(operation, dice).await
-            }
+            Operation::RecentSnapshot
+            | Operation::OldSnapshot
+            | Operation::SnapshotInOutage
+            | Operation::SnapshotBeforeBoot => self.restore_snapshot(operation, dice).await,
             Operation::Move => self.change_addresses(dice).await,
             Operation::MoveService => self.move_store(dice).await,
             Operation::MoveIntoUpdate => self.move_into_update(dice).await,

@@ -195,6 +195,11 @@ fn a_restored_home_stays_closed_until_the_owner_accepts_the_loss() {
     assert_alarm_clears(&summary, "home-store");
 }
 
+#[test]
+fn a_restore_is_noticed_if_it_loses_only_the_first_write_after_a_boot() {
+    assert_reached(&play_on(3, &["10:snapshot-before-a-boot:1"]), &["operator accepts a restored home"]);
+}
+
 /// The check at the end of the run requires all five voters.
 #[test]
 fn a_node_that_joins_after_a_demotion_becomes_a_voter() {

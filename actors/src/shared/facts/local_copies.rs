@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use orama_config::settings::homes::Home;
 
-use super::copies::{Copies, Hold, Shared};
+use super::copies::{Copies, DiskCheck, Hold, Shared};
 use super::publisher::{self, Publisher};
 use super::{ClusterMembership, LocalNode, ServicePlacement, ServiceProfiles};
 use crate::shared::supervise::lock;
@@ -64,7 +64,18 @@ impl LocalCopies {
         self.0.placement.runs_here(service) && self.held_by(service).is_none()
     }
 
+    /// Like [`Self::may_run`], once the disk is known to be current.
+    pub(crate) fn may_run_after_check(&self, service: &str) -> bool {
+        let checked = Copies { check: DiskCheck::Answered, ..self.get() };
+        self.0.placement.runs_here(service) && self.held_with(service, Some(&checked)).is_none()
+    }
+
     pub(crate) fn held_by(&self, service: &str) -> Option<Hold> {
+        self.held_with(service, None)
+    }
+
+    /// `assumed` takes the place of the published facts.
+    fn held_with(&self, service: &str, assumed: Option<&Copies>) -> Option<Hold> {
         self.0
             .profiles
             .policy(service)
@@ -72,8 +83,8 @@ impl LocalCopies {
         let (node_id, key) = (self.0.node.variables()?.node_id, self.0.membership.machines().own_key.clone());
         let profiles = self.0.profiles.channel().borrow();
         let home = profiles.placement.homes.get(service).filter(|home| home.node == node_id);
-        let hold =
-            profiles.copies.as_ref()?.hold(service, home.map(|it| (it, Some(&it.key) == key.as_ref())));
+        let copies = assumed.or(profiles.copies.as_ref())?;
+        let hold = copies.hold(service, home.map(|it| (it, Some(&it.key) == key.as_ref())));
         let is_unknown = profiles.lacks_home(service);
         drop(profiles);
         // A machine that has got the id of the home has not got its data.

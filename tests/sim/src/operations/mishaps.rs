@@ -37,7 +37,8 @@ impl Operations {
         let _owner = self.claim(Subject::Owner).await?;
         let _members = self.claim(Subject::Membership).await?;
         let mut members = dice.several(self.operator.members(), usize::MAX);
-        let home = self.operator.store_home().filter(|_| dice.one_in(3));
+        let is_before_boot = operation == Operation::SnapshotBeforeBoot;
+        let home = self.operator.store_home().filter(|_| is_before_boot || dice.one_in(3));
         members.sort_by_key(|it| home.as_ref().is_none_or(|home| home.index() != it.index()));
         let machine = members.remove(members.iter().position(|it| self.can_lose(it))?);
         let (sim, raft) = (self.world.sim(), self.world.cluster.raft());
@@ -52,7 +53,11 @@ impl Operations {
         // the nodes that have those writes (the witnesses).
         members.retain(|it| operation == Operation::SnapshotInOutage && !self.is_worker(it));
         let (behind, witnesses) = members.split_at(members.len() / 2);
-        self.outage(behind, dice.span(20, 60)).await;
+        if is_before_boot {
+            self.reboot_until_first_write(&machine).await;
+        } else {
+            self.outage(behind, dice.span(20, 60)).await;
+        }
         let rewind = self.world.ledger.inject(Harm::Rewind, &[machine.index()]);
         self.world.trace().step(format_args!("{} is restored from its snapshot", machine.name()));
         self.faults.switch_off(from_ref(&machine));
@@ -198,6 +203,13 @@ impl Operations {
         self.until_unlocked(&members).await;
         self.reach(Operation::LostLaptop);
         Some(())
+    }
+
+    async fn reboot_until_first_write(&self, home: &Machine) {
+        // Longer than the time after a snapshot in which a write may be lost without notice.
+        self.outage(from_ref(home), 2 * OUTAGE).await;
+        let booted = Some(self.world.sim().now());
+        self.world.wait(SETTLE_LIMIT, LOOK_EVERY / 10, || self.operator.last_write_sent() > booted).await;
     }
 
     /// Switches the machines off for `length`. Unlike a scheduled fault, this does not end when faults heal.

@@ -57,6 +57,11 @@ impl Operator {
         self.client.borrow().home.clone()
     }
 
+    /// When the last write was sent that the store has acknowledged.
+    pub(crate) fn last_write_sent(&self) -> Option<Duration> {
+        self.client.borrow().visits.values().flatten().max().copied()
+    }
+
     pub(crate) fn note_restore(&self, machine: &Machine, snapshot_at: Duration) {
         let client = &mut *self.client.borrow_mut();
         client.writes.note_restore(machine.index(), snapshot_at, 2 * VISIT_LIMIT);
