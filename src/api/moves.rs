@@ -106,6 +106,10 @@ impl Pass {
         let (&Query { step, offset, frozen_by, .. }, facts) = (query, self.facts.clone());
         // The key differs from that of the service's export, which may run at the same time.
         let key = format!("{}/move", self.name);
+        // An output that nobody fetches any more would keep the lock until it gives up.
+        if !matches!(step, Step::Read) {
+            outflows.cancel(&key);
+        }
         match step {
             Step::Read => {
                 let piece = outflows.read(&key, offset).await;
@@ -132,7 +136,6 @@ impl Pass {
                 .await?;
             }
             Step::Discard => {
-                outflows.cancel(&key);
                 let digests = Arc::clone(&self.digests);
                 self.work(|pass, go_on| pass.await_settings(go_on).and_then(|()| pass.staged.discard(go_on)))
                     .await?;
@@ -201,5 +204,36 @@ impl Pass {
             drop(answer.send(go_on().and_then(|()| work(&self, &go_on))));
         })?;
         answered.await.map_err(|_| Error::other("a thread panicked"))?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[actix::test]
+    async fn a_new_pass_does_not_wait_for_one_whose_gateway_has_gone() {
+        let folder = tempfile::tempdir().unwrap();
+        let pass = Pass {
+            facts: Facts::default(),
+            name: "db".into(),
+            data: folder.path().join("data"),
+            owner: (0, 0),
+            grace: Duration::ZERO,
+            staged: Move::at(folder.path().join("staged")),
+            digests: Arc::default(),
+        };
+        pass.facts.set_running();
+        let (outflows, digests) = (Outflows::default(), Arc::clone(&pass.digests));
+        let send_for_ever = move |output: &mut dyn std::io::Write, _: GoOn<'_>| {
+            let _turn = lock(&digests);
+            std::io::copy(&mut std::io::repeat(0), output).map(drop)
+        };
+        outflows.start(&pass.facts, "db/move", send_for_ever).unwrap();
+        outflows.read("db/move", 0).await.unwrap().unwrap();
+
+        let query = web::Query::<Query>::from_query("service=db&step=write").unwrap();
+        let written = pass.step(&query, &outflows, web::Bytes::from_static(b"index"));
+        tokio::time::timeout(STOP_MARGIN, written).await.expect("the step hangs").unwrap();
     }
 }

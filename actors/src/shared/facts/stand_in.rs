@@ -14,6 +14,7 @@ use super::publisher::Publisher;
 use super::{
     ApiToken, ClockFault, Departure, Facts, Identity, Member, Scope, Secrets, Statements, VolumeGate,
 };
+use crate::shared::lifecycle::machine::Phase;
 use crate::shared::supervise::lock;
 
 pub(super) type Loader = Box<dyn Fn(&Facts) + Send>;
@@ -41,6 +42,11 @@ impl Facts {
 
     pub fn set_members(&self, members: Vec<Member>, departed: BTreeMap<String, Departure>) {
         self.membership.publish_members(Publisher::unchecked(), members, departed);
+    }
+
+    pub fn set_running(&self) {
+        self.set_volume_ready(true);
+        self.node.publish_phase(Publisher::unchecked(), Phase::Running, "");
     }
 
     pub fn set_listed(&self) {
