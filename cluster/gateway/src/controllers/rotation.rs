@@ -296,7 +296,9 @@ impl Rotations {
         submitted.map_err(|error| orama_failure::chain(&error))?;
         let given = grantees(request, nodes, rotated)
             .map(async |(node, grant)| (node, post(agents, node, AGENT_GRANT_PATH, grant).await));
-        let node = choose(join_all(given).await)?;
+        let given = join_all(given).await;
+        let leaving = self.registry.store(Registry::leaving).await.map_err(|error| error.to_string())?;
+        let node = choose(given, |node| leaving.contains_key(&node.node_id))?;
         let committed = post(agents, node, AGENT_COMMIT_PATH, &Commit { epoch: rotation.epoch }).await;
         committed.map_err(|why| format!("{} did not switch: {why}", node.node_id))
     }
@@ -324,20 +326,24 @@ fn grantees<'a>(
 }
 
 /// The node to commit at. Nodes that are up must all have stored the secret, or they would drop out of their Raft groups.
-fn choose(given: Vec<(&Node, Result<(), CallFailed>)>) -> Result<&Node, String> {
-    let (mut prepared, count) = (Vec::new(), given.len());
+/// They ask no leaving node for a grant, and so cannot follow its commit.
+fn choose(
+    given: Vec<(&Node, Result<(), CallFailed>)>,
+    is_leaving: impl Fn(&Node) -> bool,
+) -> Result<&Node, String> {
+    let (mut prepared, mut switched, count) = (Vec::new(), 0, given.len());
     for (node, outcome) in given {
         match outcome {
             Ok(()) => prepared.push(node),
+            // Its leave began just as it committed.
+            Err(CallFailed::Token) if is_leaving(node) => switched += 1,
             Err(why) if why.is_absent() => {}
             Err(why) => return Err(format!("{} cannot store the new secret: {why}", node.node_id)),
         }
     }
-    prepared.first().copied().filter(|_| 2 * prepared.len() >= count).ok_or_else(|| {
-        format!(
-            "only {} of {count} control-plane nodes are up; bring the others back, or remove them",
-            prepared.len()
-        )
+    let up = prepared.len() + switched;
+    prepared.into_iter().min_by_key(|node| is_leaving(node)).filter(|_| 2 * up >= count).ok_or_else(|| {
+        format!("only {up} of {count} control-plane nodes are up; bring the others back, or remove them")
     })
 }
 

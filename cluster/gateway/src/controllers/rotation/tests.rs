@@ -474,7 +474,7 @@ fn a_trusted_disk_excuses_only_its_own_node_and_only_what_it_knew_then() {
 fn the_commit_waits_for_every_node_that_is_up_and_for_half_of_all() {
     let nodes = [1, 2, 3].map(Node::example);
     let chosen = |outcomes: [Result<(), CallFailed>; 3]| {
-        choose(nodes.iter().zip(outcomes).collect()).map(|node| node.wg_ip.octets()[3])
+        choose(nodes.iter().zip(outcomes).collect(), |_| false).map(|node| node.wg_ip.octets()[3])
     };
     assert_eq!(chosen([Err(CallFailed::Unreachable), Ok(()), Ok(())]), Ok(2));
     assert!(
@@ -487,7 +487,19 @@ fn the_commit_waits_for_every_node_that_is_up_and_for_half_of_all() {
             .unwrap_err()
             .contains("only 1 of 3")
     );
-    assert!(choose(Vec::new()).is_err());
+    assert!(choose(Vec::new(), |_| false).is_err());
+}
+
+#[test]
+fn a_node_that_stays_commits_even_if_a_leaving_one_has() {
+    let nodes = [1, 2, 3].map(Node::example);
+    let chosen = |outcomes: [Result<(), CallFailed>; 3]| {
+        let is_leaving = |node: &Node| node.node_id == nodes[0].node_id;
+        choose(nodes.iter().zip(outcomes).collect(), is_leaving).ok().map(|node| node.wg_ip.octets()[3])
+    };
+    assert_eq!(chosen([Ok(()), Ok(()), Ok(())]), Some(2));
+    assert_eq!(chosen([Err(CallFailed::Token), Err(CallFailed::Locked), Ok(())]), Some(3));
+    assert_eq!(chosen([Ok(()), Ok(()), Err(CallFailed::Token)]), None, "a restored disk has an old token");
 }
 
 /// Runs a step just before the first write.

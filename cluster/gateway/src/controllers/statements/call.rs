@@ -22,6 +22,8 @@ pub enum CallFailed {
     Unreachable,
     #[error("locked or starting")]
     Locked,
+    #[error("the bearer token is not this node's")]
+    Token,
     #[error("{0}")]
     Other(String),
 }
@@ -48,6 +50,7 @@ pub async fn call(agents: &Agents, node: &Node, ask: Ask<'_>) -> Result<Bytes, C
     match reply.status {
         StatusCode::OK => Ok(reply.body),
         StatusCode::SERVICE_UNAVAILABLE => Err(CallFailed::Locked),
+        StatusCode::UNAUTHORIZED => Err(CallFailed::Token),
         status => Err(CallFailed::Other(match serde_json::from_slice::<ErrorResponse>(&reply.body) {
             Ok(body) => body.error.chars().take(REASON_CHARS).collect(),
             Err(_) => format!("answered {status}"),
