@@ -68,3 +68,15 @@ fn the_flag_is_refused_where_it_would_keep_nothing() {
         assert_eq!(ran.err.contains("symbolic link"), code == 2, "{ran:?}");
     }
 }
+
+#[test]
+fn a_volume_that_only_a_later_image_declares_is_named() {
+    let orama = drafted(&[]);
+    let configuration = json!({ "Cmd": ["/app"], "Volumes": { "/uploads": {} } });
+    let image = archive(&configuration, &[Layer::at(0).program("app", "").finish()]);
+    fs::write(orama.folder.path().join("shop.tar"), image).unwrap();
+    for (flags, is_named) in [("", true), ("--volume /uploads", false)] {
+        let ran = dry_run(&orama, &finalized_cluster(), flags, 0);
+        assert_eq!(ran.err.contains("/uploads is read-only"), is_named, "{ran:?}");
+    }
+}
