@@ -118,6 +118,14 @@ pub fn for_bench(workspace: &Workspace, kind: Kind) -> Result<Built, ImagesError
     Ok(Built { artifacts, image, options })
 }
 
+/// What a benchmark boots as processes, which run no kernel. The caller has compiled the programs.
+pub fn for_process_bench(workspace: &Workspace, kind: Kind) -> Result<(), ImagesError> {
+    let artifacts = folder(workspace)?;
+    let options =
+        ImageOptions { purpose: Purpose::ProcessBenchmark, ..options(workspace, &artifacts, kind)? };
+    build(&artifacts, kind, &options, &programs(&artifacts, &options)?).map(drop)
+}
+
 /// Gives the image the archive's kernel in place of Debian's.
 fn use_own_kernel(workspace: &Workspace, options: &mut ImageOptions) -> Result<(), ImagesError> {
     let kernel = xtask::kernel::build(workspace)?;
@@ -148,12 +156,7 @@ pub fn services(
 
 /// Builds these images in the folder that `ORAMA_TEST_IMAGES` names. With `optimised` they have the programs and the kernel of a
 /// release. The first image of `secure_boot` keeps Debian's, as a server would, and updates to ours; so does the oldest release.
-pub fn for_tests(
-    workspace: &Workspace,
-    wanted: &[Kind],
-    optimised: bool,
-    keeps_kernel: bool,
-) -> Result<(), ImagesError> {
+pub fn for_tests(workspace: &Workspace, wanted: &[Kind], optimised: bool) -> Result<(), ImagesError> {
     if wanted.is_empty() {
         return Ok(());
     }
@@ -172,7 +175,7 @@ pub fn for_tests(
     let release = wanted.iter().any(is_release).then(|| compiled(Purpose::Release)).transpose()?;
     for kind in Kind::ALL.into_iter().filter(|kind| wanted.contains(kind)) {
         let mut options = options(workspace, &artifacts, kind)?;
-        if optimised && !keeps_kernel && !matches!(kind, Kind::Metal | Kind::Oldest) {
+        if optimised && !matches!(kind, Kind::Metal | Kind::Oldest) {
             use_own_kernel(workspace, &mut options)?;
         }
         let image = if let Some(previous) = Previous::export(workspace, kind)? {

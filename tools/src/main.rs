@@ -39,9 +39,6 @@ enum Command {
         /// Compile the programs of a release, and use those.
         #[arg(long)]
         optimised: bool,
-        /// Keep Debian's kernel even so.
-        #[arg(long)]
-        keep_kernel: bool,
     },
     /// Run the demo on finished images.
     Demo(xtask::demo::Arguments),
@@ -67,8 +64,8 @@ fn run(command: Command) -> Result<bool, Box<dyn std::error::Error>> {
                 println!("{}", path.display());
             }
         }
-        Command::Images { images, optimised, keep_kernel } => {
-            images::for_tests(&workspace::Workspace::find()?, &images, optimised, keep_kernel)?;
+        Command::Images { images, optimised } => {
+            images::for_tests(&workspace::Workspace::find()?, &images, optimised)?;
         }
         Command::Demo(arguments) => return Ok(demo::run(&arguments)?),
         Command::Bench(arguments) => bench::run(&arguments)?,

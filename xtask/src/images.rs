@@ -42,8 +42,6 @@ pub struct Wanted {
     pub processes: bool,
     /// Whether the images have the programs of a release, which take longer to compile and less to emulate.
     pub optimised: bool,
-    /// Whether optimised images keep Debian's kernel. Ours takes long to compile, and process nodes run none.
-    pub keeps_kernel: bool,
 }
 
 /// What was built.
@@ -68,6 +66,12 @@ pub fn folder(workspace: &Workspace) -> PathBuf {
 /// Where crates/image keeps what it downloads and compiles.
 pub(crate) fn cache(workspace: &Workspace) -> PathBuf {
     workspace.target.join("image/cache")
+}
+
+/// Compiles the optimised programs with which benchmarks boot an image as processes.
+pub fn optimised_programs(workspace: &Workspace) -> Result<(), ImagesError> {
+    build::programs_folder(workspace, &Wanted { processes: true, ..Wanted::default() }.programs(), true)?;
+    Ok(())
 }
 
 pub fn build(workspace: &Workspace, wanted: &Wanted) -> Result<Built, ImagesError> {
@@ -95,8 +99,7 @@ pub fn build_beside<T>(
         let built = scope.spawn(|| {
             let services = joined(services)?.lines().map(PathBuf::from).collect();
             let optimised = wanted.optimised.then_some("--optimised");
-            let kernel = wanted.keeps_kernel.then_some("--keep-kernel");
-            run("images", &[&images, optimised.as_slice(), kernel.as_slice()].concat(), Stdio::inherit())?;
+            run("images", &[&images, optimised.as_slice()].concat(), Stdio::inherit())?;
             Ok(Built { tools: tools.clone(), services })
         });
         let done = meanwhile();

@@ -113,6 +113,8 @@ pub enum Purpose {
     Release,
     /// There in seconds after a changed line, and with the program that abuses its sandbox.
     Test,
+    /// Like a test's, but with optimised programs. A release has no agent that runs as a process.
+    ProcessBenchmark,
 }
 
 /// Everything that decides an image.

@@ -1,6 +1,7 @@
 //! Our own programs as static binaries, since an initramfs has no loader. Those of a release are small, link the locked C
 //! library, and have a target folder of their own, so that their flags do not make the rest of the workspace build again.
-//! Those for tests are plain debug builds, which `cargo xtask` has compiled together with the tests.
+//! Those for tests are plain debug builds, which `cargo xtask` has compiled together with the tests. It also compiles
+//! the optimised ones for benchmarks on process nodes.
 
 use std::path::{Path, PathBuf};
 
@@ -67,14 +68,16 @@ pub fn build(options: &ImageOptions) -> Result<Programs, ProgramsError> {
     let built = match options.purpose {
         Purpose::Release => release(options, "programs", &PACKAGES, &FEATURES)?,
         Purpose::Test => options.target.join(TARGET).join("debug"),
+        Purpose::ProcessBenchmark => options.target.join(TARGET).join("simulation"),
     };
     let program = |name: &str| {
         let path = checked(built.join(name))?;
         if options.purpose == Purpose::Test { stripped(&path, options) } else { Ok(path) }
     };
     // Compiled only for the runs that need them.
-    let for_tests =
-        |name: &str| (options.purpose == Purpose::Test && built.join(name).is_file()).then(|| program(name));
+    let for_tests = |name: &str| {
+        (options.purpose != Purpose::Release && built.join(name).is_file()).then(|| program(name))
+    };
     let mut services = vec![program("orama-gateway")?, program("vault-guardian")?];
     let mut for_hosts = [&services[..], &[program("orama")?]].concat();
     for_hosts.extend(for_tests(PROCESS_BACKEND).transpose()?);

@@ -1,7 +1,8 @@
 //! `cargo xtask bench postgres`: a backup of the example `postgres` under pgbench against `pg_dumpall | age | rclone rcat`,
 //! the memory that it takes, and the stop during a move. The measurement is a scenario whose nodes are processes.
 
-use xtask::images::{self, Wanted};
+use qemu_tests::artifacts::Image;
+use xtask::images;
 
 use super::cluster::Measurement;
 use super::examples::Error;
@@ -31,14 +32,8 @@ pub struct Arguments {
 /// Builds the published image with optimised programs, and returns the variables with which a scenario boots it.
 pub(super) fn process_nodes(workspace: &Workspace) -> Result<Vec<(&'static str, String)>, Error> {
     setup::ensure(For::Test)?;
-    let wanted = Wanted {
-        images: ["Published".into()].into(),
-        processes: true,
-        optimised: true,
-        keeps_kernel: true,
-        ..Wanted::default()
-    };
-    images::build(workspace, &wanted)?;
+    images::optimised_programs(workspace)?;
+    crate::images::for_process_bench(workspace, Image::Published)?;
     let folders = [
         (images::VARIABLE, images::folder(workspace)),
         ("ORAMA_TEST_PACKAGES", setup::unpacked_folder(workspace)),
