@@ -28,7 +28,8 @@ impl Consent {
         self.ask_locally(&in_cluster(consequence))
     }
 
-    /// Without a terminal this proceeds with a warning: scripts run these commands without `--yes`.
+    /// Without a terminal this proceeds with a warning. It is for commands that erase nothing, and for a revocation, which
+    /// is urgent.
     pub fn ask_or_warn(self, consequence: &str) -> Result<(), Failure> {
         if self.yes || io::stdin().is_terminal() {
             return self.ask(consequence);

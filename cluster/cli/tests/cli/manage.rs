@@ -122,12 +122,24 @@ fn status_is_passed_through_in_json_and_rendered_for_people() {
 }
 
 #[test]
-fn without_a_terminal_destructive_node_commands_proceed_with_a_warning() {
+fn without_a_terminal_a_leave_needs_yes() {
+    let gateway = FakeGateway::answering(ok(r#"{"status":"removed","wg_ip":"10.0.0.4"}"#));
+    for flags in [&[][..], &["--force"]] {
+        let ran = Orama::new().at(&gateway, &[&["node", "leave", "node-10.0.0.4"], flags].concat());
+        assert!(
+            ran.code == 2 && ran.err.contains("its data is erased") && ran.err.contains("--yes"),
+            "{ran:?}"
+        );
+    }
+    assert!(besides_reports(&gateway).is_empty());
+}
+
+#[test]
+fn without_a_terminal_the_other_disruptive_node_commands_proceed_with_a_warning() {
     let done = ok(r#"{"status":"done","node_id":"node-10.0.0.4","wg_ip":"10.0.0.4","guardians":[]}"#);
     let orama = Orama::new();
     for (command, consequence) in [
-        (&["node", "leave", "node-10.0.0.4"][..], "its data is erased"),
-        (&["node", "revoke", "node-10.0.0.4"], "its key shares are deleted"),
+        (&["node", "revoke", "node-10.0.0.4"][..], "its key shares are deleted"),
         (&["node", "command", "poweroff", "node-10.0.0.4"], "will power off"),
         (&["node", "command", "stop", "node-10.0.0.4"], "all services of node-10.0.0.4 will stop"),
     ] {

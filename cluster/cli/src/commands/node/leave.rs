@@ -40,7 +40,7 @@ pub fn run(args: &LeaveArgs, gateway: &Gateway, output: &Output) -> Result<(), F
         let show = if gateway.is_of_nodes() { preview::show } else { preview::show_external };
         show(&node_id, gateway, output);
     }
-    args.consent.ask_or_warn(&format!(
+    args.consent.ask(&format!(
         "{node_id} will leave the cluster permanently: its services stop, and its data is erased"
     ))?;
     let opened = OnceCell::new();
