@@ -180,7 +180,7 @@ async fn a_lost_kubo_makes_a_backup_incomplete_and_its_pins_are_restored_elsewhe
         let metrics = cluster.http(2, "9094/monitor/metrics/freespace", &[])?;
         (metrics.matches("\"valid\":true").count() == 1).then_some(())
     });
-    cluster.orama("backup restore --file all.tar --yes");
+    cluster.orama("backup restore --all --file all.tar --yes");
     for (cid, word) in &files {
         assert_eq!(cluster.post(2, &format!("5001/api/v0/cat?offline=true&arg={cid}")).unwrap(), *word);
     }
@@ -224,10 +224,11 @@ async fn a_file_restores_every_replica_and_opens_with_tar_and_age() {
 
     let whole = fs::read(cluster.path("all.tar")).unwrap();
     fs::write(cluster.path("cut.tar"), &whole[..whole.len() / 2]).unwrap();
-    cluster.fails("backup restore --file cut.tar --yes", "truncated");
+    cluster.fails("backup restore --all --file cut.tar --yes", "truncated");
     cluster.fails("backup restore --file password --yes", "it is not a backup");
-    cluster.fails("backup restore --file all.tar", "--yes");
-    let restored = cluster.orama("backup restore --file all.tar --yes");
+    cluster.fails("backup restore --file all.tar --yes", "no service is named, and it has rqlite");
+    cluster.fails("backup restore --all --file all.tar", "--yes");
+    let restored = cluster.orama("backup restore --all --file all.tar --yes");
     assert!(
         text(&restored["parts"]["rqlite"]).contains("applied on 2 of 2")
             && restored["parts"]["registry"].is_null()
@@ -322,7 +323,7 @@ async fn a_restore_is_signed_single_and_undone_if_the_gateway_dies() {
         json!({ "challenge": challenge }).to_string(),
     );
     answers(&cluster, "POST", RESTORE_BEGIN_PATH, &begin, "staging");
-    cluster.fails("backup restore --file all.tar --yes", "a restore is running");
+    cluster.fails("backup restore --all --file all.tar --yes", "a restore is running");
     cluster.fails("backup create --output second.tar", "a restore is running");
     answers(&cluster, "PUT", &part, "@other", "differs from the signed one");
     answers(&cluster, "POST", RESTORE_SWITCH_PATH, &switch, "rqlite is not staged");
@@ -336,7 +337,7 @@ async fn a_restore_is_signed_single_and_undone_if_the_gateway_dies() {
         cluster.api("POST", RESTORE_BEGIN_PATH, &begin).contains("used before").then_some(())
     });
     assert_eq!(cluster.rows(2), 2);
-    cluster.orama("backup restore --file all.tar --yes");
+    cluster.orama("backup restore --all --file all.tar --yes");
     assert_eq!(cluster.rows(2), 1);
 }
 
@@ -411,7 +412,7 @@ async fn a_service_with_its_own_export_is_restored_and_a_failed_switch_is_an_ala
     cluster.orama("backup init");
     let id = cluster.orama("backup create --output all.tar")["id"].clone();
     fs::copy(cluster.path("all.tar"), cluster.path("cut.tar")).unwrap();
-    cluster.fails("backup restore --file all.tar --yes", "its export is not the backup");
+    cluster.fails("backup restore --all --file all.tar --yes", "its export is not the backup");
     cluster.serve();
     until("the alarm", || alarms(&cluster).contains("restore-interrupted").then_some(()));
     let part = format!("backups/{}/notes.age", text(&id));
@@ -420,10 +421,10 @@ async fn a_service_with_its_own_export_is_restored_and_a_failed_switch_is_an_ala
         .current_dir(cluster.path(""))
         .status();
     assert!(removed.unwrap().success());
-    cluster.fails("backup restore --file cut.tar --yes", "the cluster's data is unchanged");
+    cluster.fails("backup restore --all --file cut.tar --yes", "the cluster's data is unchanged");
     assert_eq!(cluster.orama("backup status")["interrupted_restore"], id, "a failed retry repairs nothing");
     *limit.lock().unwrap() = usize::MAX;
-    cluster.orama("backup restore --file all.tar --yes");
+    cluster.orama("backup restore --all --file all.tar --yes");
     assert_eq!(*data.lock().unwrap(), b"all the data");
     assert!(cluster.orama("backup status")["interrupted_restore"].is_null());
 }

@@ -93,8 +93,8 @@ fn restores(operator: &Operator) {
     owned.orama::<Value>(&["backup", "create", "--output", &whole]).or_fail();
     owned.with_wallet(&["cluster", "backup", "--output", &registry]).or_fail();
     for step in ["staging", "switching"] {
-        let restored =
-            operator.kill_and_run(&["backup", "restore", "--file", &whole], |said| said.contains(step));
+        let restored = operator
+            .kill_and_run(&["backup", "restore", "--all", "--file", &whole], |said| said.contains(step));
         assert!(restored["parts"]["rqlite"].is_string(), "{restored}");
     }
     operator.kill_and_run(&["cluster", "restore", &registry, "--replace"], |said| said.contains("staging"));

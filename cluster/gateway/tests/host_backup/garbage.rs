@@ -70,7 +70,7 @@ async fn every_kind_of_pin_is_restored_while_garbage_is_collected() {
         &url,
     ]);
     let mut collector = Process(curl.stdout(Stdio::null()).spawn().unwrap());
-    cluster.orama("backup restore --file all.tar --yes");
+    cluster.orama("backup restore --all --file all.tar --yes");
     assert_eq!(cluster.orama("backup create --output again.tar")["pins_without_content"], 0);
     assert_eq!(collector.0.try_wait().unwrap(), None);
     assert_eq!(pins(&cluster), before);
@@ -98,7 +98,7 @@ async fn a_restore_makes_room_and_removes_the_anchor_of_an_interrupted_one() {
     for (limit, stays) in [("60MB", true), ("6MB", false)] {
         kubo(&cluster, &format!("config?arg=Datastore.StorageMax&arg={limit}"));
         kubo(&cluster, &format!("pin/rm?arg={oversized}"));
-        cluster.orama("backup restore --file all.tar --yes");
+        cluster.orama("backup restore --all --file all.tar --yes");
         assert_eq!(cluster.post(2, &format!("5001/api/v0/cat?offline=true&arg={garbage}")).is_some(), stays);
         // Cleans up now instead of in the gateway's next round.
         cluster.orama("backup cancel");
@@ -123,7 +123,7 @@ async fn a_backup_has_what_kubo_has_not_pinned_or_is_incomplete() {
     cluster.fails("backup create --output partial.tar", "lacks ipfs-cluster: the content of");
 
     kubo(&cluster, "repo/gc");
-    cluster.orama("backup restore --file all.tar --yes");
+    cluster.orama("backup restore --all --file all.tar --yes");
     assert!(kubo(&cluster, &format!("cat?offline=true&arg={queued}")) == content("queued"));
 }
 
@@ -149,9 +149,9 @@ async fn a_restore_that_finds_the_disk_full_of_garbage_pins_nothing_and_the_next
     kubo(&cluster, "repo/gc");
     upload(&cluster, "add?pin=false", chunks(100..116));
 
-    cluster.fails("backup restore --file all.tar --yes", "repeat the restore");
+    cluster.fails("backup restore --all --file all.tar --yes", "repeat the restore");
     assert_eq!(kubo(&cluster, "pin/ls?stream=true"), "");
-    cluster.orama("backup restore --file all.tar --yes");
+    cluster.orama("backup restore --all --file all.tar --yes");
     assert_eq!(pins(&cluster), before);
     run(&["umount", "--lazy", blocks.to_str().unwrap()]);
 }

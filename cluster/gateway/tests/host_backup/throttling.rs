@@ -29,7 +29,7 @@ fn back_up_and_restore(cluster: &Cluster, lose_data: impl FnOnce()) {
     };
     run("backup create");
     lose_data();
-    run("backup restore --yes");
+    run("backup restore --all --yes");
 }
 
 #[actix_rt::test]

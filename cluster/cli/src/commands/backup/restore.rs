@@ -49,6 +49,9 @@ pub struct RestoreArgs {
     /// Restore only this service, its files of one node (`SERVICE_ADDRESS`), or `registry`; repeatable. A cluster's own registry is restored only if named here.
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
+    /// Restore every service in the backup.
+    #[arg(long, conflicts_with_all = ["only", "onto"])]
+    all: bool,
     /// Put the files of the one node that --only names onto the node with this mesh address. It need not run the service yet.
     #[arg(long, value_name = "ADDRESS", requires = "only")]
     onto: Option<Ipv4Addr>,
@@ -277,6 +280,12 @@ impl RestoreArgs {
                 format!("{DOING} {}: it has no data of services", manifest.id),
             )
             .next("add --only registry to replace it"));
+        }
+        if self.only.is_empty() && !(self.all || self.rehearse || from_other_cluster) {
+            let services = Vec::from_iter(parts.iter().map(|part| &*part.name)).join(", ");
+            let what = format!("{DOING} {}: no service is named, and it has {services}", manifest.id);
+            return Err(Failure::new(Exit::Usage, text::printable(&what, 1000))
+                .next("name each with --only, or add --all"));
         }
         Ok(parts)
     }
