@@ -15,11 +15,12 @@ use crate::ledger::{Outcome, Request};
 /// How long an alarm may outlive its cause.
 pub const CLEARS: Duration = Duration::from_secs(5 * 60);
 /// The name prefixes of alarms about events, each with the extra minutes for which it stays raised.
-const EVENTS: [(&str, u64); 9] = [
+const EVENTS: [(&str, u64); 10] = [
     ("held", 10),
     ("returned", 10),
     ("released", 25),
     ("restarts-", 15),
+    ("set-aside-", 10),
     ("task-", 10),
     ("recovered-", 60),
     ("recovery-", 60),
