@@ -36,6 +36,7 @@ fn every_record_has_its_fields() {
         "node status node-10.0.0.5 --json-lines",
         "node logs node-10.0.0.4 --json-lines",
         "node leave node-10.0.0.4 --json --yes",
+        "node command stop node-10.0.0.4 --json",
     ] {
         let ran = Orama::new().at(&gateway, &Vec::from_iter(command.split(' ')));
         let printed = ran.out + &ran.err;
