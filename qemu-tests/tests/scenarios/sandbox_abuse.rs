@@ -41,7 +41,12 @@ fn each_is_told(scenario: &Scenario, enrolled: &Enrolled) {
     says("memory", failed, ServiceState::Failed, &["out of memory: limit 24 MiB"]);
     says("daemon", failed, ServiceState::Failed, &["left 2 processes behind"]);
     says("kill", failed, ServiceState::Failed, &["killed for calling socket(AF_NETLINK"]);
-    says("foreign", failed, ServiceState::Failed, &["another architecture"]);
+    // Our kernel has no entry for 32-bit calls, so there the instruction faults before the filter sees it.
+    let foreign =
+        wait(scenario, enrolled, "abuse-foreign", failed, |service| service.state == ServiceState::Failed);
+    let is_killed =
+        ["another architecture", "killed by SIGSEGV"].iter().any(|it| foreign.reason.contains(it));
+    assert!(is_killed && foreign.pid.is_none(), "{foreign:?}");
     says(
         "forks",
         "at its limit",
@@ -62,7 +67,8 @@ fn each_is_told(scenario: &Scenario, enrolled: &Enrolled) {
     assert!(told("connect: Err(") && told("PermissionDenied"), "{text}");
     // By Landlock, which older kernels of the series did not ask about it.
     assert!(told("fast open: Err(Os { code: 13,"), "{text}");
-    assert!(told("mptcp: Err(") && told("Protocol not available"), "{text}");
+    // Turned off in Debian's kernel, and absent from ours.
+    assert!(told("mptcp: Err(Os { code: 92,") || told("mptcp: Err(Os { code: 93,"), "{text}");
     assert!(told("outside: Err(PermissionDenied)"), "{text}");
     let is_closed = |address| node::is_closed(scenario.network(), (address, 8099).into());
     assert!(
