@@ -41,7 +41,8 @@ fn each_is_told(scenario: &Scenario, enrolled: &Enrolled) {
     says("memory", failed, ServiceState::Failed, &["out of memory: limit 24 MiB"]);
     says("daemon", failed, ServiceState::Failed, &["left 2 processes behind"]);
     says("kill", failed, ServiceState::Failed, &["killed for calling socket(AF_NETLINK"]);
-    // Our kernel has no entry for 32-bit calls, so there the instruction faults before the filter sees it.
+    // It makes a 32-bit system call. On Debian's kernel, seccomp kills it. The kernel that `--full` builds lacks
+    // IA32_EMULATION, so there the call is a segmentation fault.
     let foreign =
         wait(scenario, enrolled, "abuse-foreign", failed, |service| service.state == ServiceState::Failed);
     let is_killed =
@@ -67,7 +68,7 @@ fn each_is_told(scenario: &Scenario, enrolled: &Enrolled) {
     assert!(told("connect: Err(") && told("PermissionDenied"), "{text}");
     // By Landlock, which older kernels of the series did not ask about it.
     assert!(told("fast open: Err(Os { code: 13,"), "{text}");
-    // Turned off in Debian's kernel, and absent from ours.
+    // 92 is ENOPROTOOPT: the agent has disabled MPTCP. 93 is EPROTONOSUPPORT: the kernel that `--full` builds has no MPTCP.
     assert!(told("mptcp: Err(Os { code: 92,") || told("mptcp: Err(Os { code: 93,"), "{text}");
     assert!(told("outside: Err(PermissionDenied)"), "{text}");
     let is_closed = |address| node::is_closed(scenario.network(), (address, 8099).into());
